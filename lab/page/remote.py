@@ -1,24 +1,23 @@
 """Lets the live page show moot, Nomad and Consul agents that are not part of a local cluster."""
 
 import math
-import time
 from collections.abc import Sequence
-from contextlib import suppress
 from functools import partial
 from typing import Final
 
 import trio
 from msgspec.structs import replace
 
+from moot.common.credentials import redacted
 from moot.common.errors import ConfigError
 from moot.common.text import address_of
-from moot.http.client.api import ApiClient, ApiError, EventFollower
-from moot.http.client.inspection import MemberList, member_list
-from moot.http.schema import Event, EventKind, MemberView
+from moot.http.client.api import ApiClient, ApiError, EventFollower, Unreachable
+from moot.http.client.inspection import MemberList, is_only_client, member_list
+from moot.http.schema import Event, EventKind, EventMember, MemberView
 from moot.lab.cluster.access import connect
 from moot.lab.history.capabilities import MOOT
 from moot.lab.history.records import Life, LifeEvent, Seen
-from moot.lab.language.views import Status, View
+from moot.lab.language.views import Status
 from moot.lab.page.server import records_handlers
 from moot.lab.supervisor.records import RecentRecords
 
@@ -26,8 +25,6 @@ TIMEOUT: Final = 5.0
 """How long an agent may take to respond, in seconds."""
 POLL_INTERVAL: Final = 1.0
 """Seconds between requests for a member list, and between attempts to reconnect."""
-OVERLAP: Final = "5s"
-"""How far back a new connection replays events, so that none is missed."""
 REMOTE: Final = replace(MOOT, admits_outsiders=True)
 """The members that are not followed are outsiders: nothing says whether they are running."""
 STATUSES: Final = {status.value: status for status in Status}
@@ -36,98 +33,124 @@ STATUSES: Final = {status.value: status for status in Status}
 class RemotePool:
     """Follows agents with GET requests. This reveals their views, but not their processes or faults.
 
-    moot's servers stream their events. All other agents are polled, so their suspicions and short-lived changes are
-    not visible. `names` are the members that the page lists first.
+    All agents are polled, which shows whether they respond. moot's servers also stream their events. The suspicions
+    and short-lived changes of other agents are not visible. `names` are the members that the page lists first.
+
+    In the records, a start means that a member's view has become available, and an exit that it no longer is:
+    `ENDED` if the member itself has stopped responding, and `LEFT` if a client agent had only passed its view on.
     """
 
     def __init__(self, addresses: Sequence[str], names: Sequence[str]) -> None:
-        self._addresses = addresses
+        self._addresses = list(dict.fromkeys(addresses))
         self._records = RecentRecords()
-        self._views: dict[str, View] = {}
-        """The last member list of each observer that currently responds."""
+        self._observers: dict[str, str] = {}
+        """The member whose view each responding address supplies."""
+        self._views: dict[str, dict[str, Seen]] = {}
+        """The latest entries of each of these observers."""
+        self._silent: dict[str, str] = {}
+        """A sentence for each address that does not respond."""
         header = {"scenario": "", "remote": True, "names": list(names)}
-        self.handlers = records_handlers(self._records, lambda: header)
+        self.handlers = records_handlers(self._records, lambda: header | {"silent": list(self._silent.values())})
+        self._in_thread = partial(
+            trio.to_thread.run_sync, abandon_on_cancel=True, limiter=trio.CapacityLimiter(math.inf)
+        )
 
     async def run(self) -> None:
         """Follow all agents until the task is cancelled."""
-        in_thread = partial(trio.to_thread.run_sync, abandon_on_cancel=True, limiter=trio.CapacityLimiter(math.inf))
         async with trio.open_nursery() as nursery:
             for address in self._addresses:
-                nursery.start_soon(in_thread, self._follow, address)
+                nursery.start_soon(self._follow, address)
 
-    # in one thread per agent
-
-    def _follow(self, address: str) -> None:
-        """Record an agent's view whenever the agent responds. Never returns."""
+    async def _follow(self, address: str) -> None:
+        """Record an agent's view whenever the agent responds."""
         while True:
-            with suppress(ApiError, ConfigError):  # not only Unreachable: a restarted agent may refuse our token
-                self._follow_until_error(connect(address, TIMEOUT))
-            time.sleep(POLL_INTERVAL)
+            try:
+                await self._follow_until_error(address)
+            except* (ApiError, ConfigError) as errors:  # a restarted agent may also refuse our token
+                error = errors.exceptions[0]
+                problem = "does not respond" if isinstance(error, Unreachable) else f"cannot be read: {error}"
+                self._silent[address] = f"{redacted(address)} {problem}"
+            await trio.sleep(POLL_INTERVAL)
 
-    def _follow_until_error(self, client: ApiClient) -> None:
-        listed = member_list(client)
+    async def _follow_until_error(self, address: str) -> None:
+        client = await self._in_thread(connect, address, TIMEOUT)
+        is_relay = await self._in_thread(_is_relay, client)
+        has_events = client.product == "moot" and not is_relay
         try:
-            trio.from_thread.run_sync(self._record_list, listed)
-            if _is_moot_server(client):
-                self._stream(client, listed.observer)
-            while True:
-                time.sleep(POLL_INTERVAL)
-                previous = listed
-                listed = member_list(client)
-                if listed.observer != previous.observer:  # a client agent has switched to another server
-                    trio.from_thread.run_sync(self._record_loss, previous.observer)
-                trio.from_thread.run_sync(self._record_list, listed)
-        except ApiError:
-            trio.from_thread.run_sync(self._record_loss, listed.observer)
+            async with trio.open_nursery() as nursery:
+                while True:
+                    listed = await self._in_thread(member_list, client)
+                    if self._observers.get(address) != listed.observer:  # a client can switch to another server
+                        self._record_loss(address, LifeEvent.LEFT)
+                        self._observers[address] = listed.observer
+                        self._silent.pop(address, None)
+                        if has_events:
+                            nursery.start_soon(self._in_thread, self._stream, client, listed.observer)
+                    if not has_events:
+                        self._record_list(listed)
+                    await trio.sleep(POLL_INTERVAL)
+        finally:
+            self._record_loss(address, LifeEvent.LEFT if is_relay else LifeEvent.ENDED)
 
     def _stream(self, client: ApiClient, observer: str) -> None:
-        """Record a moot server's detailed view, then its events. Raises ApiError when the connection ends."""
-        for member in client.view().members:
-            trio.from_thread.run_sync(self._record_member, observer, member)
-        for event in EventFollower(client, [("since", OVERLAP)]):
-            trio.from_thread.run_sync(self._record_event, observer, event)
+        """Record a moot server's detailed view, then its events. Runs in a thread, and raises ApiError."""
+        while True:
+            past = EventFollower(client, [("follow", "false")])
+            list(past)  # finds the id of the latest event, so that older ones are not recorded as new
+            entries = [_entry_of(observer, each, each.suspicion is not None) for each in client.view().members]
+            trio.from_thread.check_cancelled()
+            trio.from_thread.run_sync(self._record_view, observer, entries)
+            for event in EventFollower(client, [("after", past.last)]):
+                trio.from_thread.check_cancelled()
+                if event.kind is EventKind.GAP:
+                    break
+                trio.from_thread.run_sync(self._record_event, observer, event)
 
-    # on the event loop
-
-    def _record_member(self, observer: str, member: MemberView) -> None:
-        status = Status(member.status)
-        suspected = member.suspicion is not None
-        self._records.add(Seen(self._records.now(), observer, member.name, status, suspected, member.incarnation))
-
-    def _record_event(self, observer: str, event: Event) -> None:
-        member = event.member
-        if member is None:
-            return
-        is_removed = event.kind in (EventKind.REAPED, EventKind.PRUNED)
-        seen = Seen(
-            self._records.now(),
-            observer,
-            member.name,
-            Status.NONE if is_removed else Status(member.status),
-            suspected=event.kind is EventKind.SUSPECTED,
-            incarnation=member.incarnation,
-            accuser=event.accuser,
-        )
-        self._records.add(seen)
+    def _record_loss(self, address: str, how: LifeEvent) -> None:
+        observer = self._observers.pop(address, "")
+        if observer in self._views and observer not in self._observers.values():
+            del self._views[observer]
+            self._records.add(Life(self._records.now(), observer, how))
 
     def _record_list(self, listed: MemberList) -> None:
-        """Record how a member list differs from the observer's previous one. An unknown status counts as `none`."""
-        now = self._records.now()
-        observer = listed.observer
-        if observer not in self._views:
-            own = next((address_of(member) for member in listed.members if member["Name"] == observer), "")
-            self._records.add(Life(now, observer, LifeEvent.STARTED, address=own, capabilities=REMOTE))
-        before = self._views.get(observer, {})
-        view = {member["Name"]: STATUSES.get(member["Status"], Status.NONE) for member in listed.members}
-        self._views[observer] = view
-        for name in {**before, **view}:
-            if before.get(name) != view.get(name):
-                self._records.add(Seen(now, observer, name, view.get(name, Status.NONE)))
+        """An unknown status counts as `none`."""
+        entries = [
+            Seen(0.0, listed.observer, row["Name"], STATUSES.get(row["Status"], Status.NONE), address=address_of(row))
+            for row in listed.members
+        ]
+        self._record_view(listed.observer, entries)
 
-    def _record_loss(self, observer: str) -> None:
-        if self._views.pop(observer, None) is not None:
-            self._records.add(Life(self._records.now(), observer, LifeEvent.ENDED))
+    def _record_view(self, observer: str, entries: Sequence[Seen]) -> None:
+        if observer not in self._views and observer in self._observers.values():
+            self._views[observer] = {}
+            own = next((entry.address for entry in entries if entry.subject == observer), "")
+            start = Life(self._records.now(), observer, LifeEvent.STARTED, address=own, capabilities=REMOTE)
+            self._records.add(start)
+        unlisted = {name: Seen(0.0, observer, name, Status.NONE) for name in self._views.get(observer, ())}
+        for entry in (unlisted | {entry.subject: entry for entry in entries}).values():
+            self._record_entry(entry)
+
+    def _record_event(self, observer: str, event: Event) -> None:
+        if event.member is not None:
+            entry = _entry_of(observer, event.member, event.kind is EventKind.SUSPECTED)
+            status = Status.NONE if event.kind in (EventKind.REAPED, EventKind.PRUNED) else entry.status
+            self._record_entry(replace(entry, status=status, accuser=event.accuser))
+
+    def _record_entry(self, entry: Seen) -> None:
+        """Record an entry with the current time, if it has changed."""
+        view = self._views.get(entry.observer)
+        if view is not None and view.get(entry.subject) != entry:
+            view[entry.subject] = entry
+            self._records.add(replace(entry, at=self._records.now()))
 
 
-def _is_moot_server(client: ApiClient) -> bool:
-    return client.product == "moot" and bool(client.agent().gossip_address)
+def _entry_of(observer: str, member: MemberView | EventMember, is_suspect: bool) -> Seen:
+    status = Status(member.status)
+    return Seen(0.0, observer, member.name, status, is_suspect, member.incarnation, address=member.address)
+
+
+def _is_relay(client: ApiClient) -> bool:
+    """Whether an agent is a client that passes on the member list of a server."""
+    if client.product == "moot":
+        return not client.agent().gossip_address
+    return client.product == "nomad" and is_only_client(client)

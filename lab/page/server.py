@@ -130,7 +130,7 @@ def records_handlers(
         return Response("\n".join([json.dumps(fields), *lines]).encode(), LINES)
 
     async def stream(request: Request) -> Response:
-        """Stream arrays of new records and notes as Server-Sent Events. Also send the current time once a second."""
+        """Stream new records and notes as Server-Sent Events. Each second, send the time and `header`."""
         position = int_parameter(request.query, "after")
 
         async def write(send: Send) -> None:
@@ -146,7 +146,7 @@ def records_handlers(
                 if fresh:
                     notes = await trio.to_thread.run_sync(commentary.add, fresh)
                     await send(f"id: {sent}\ndata: [{','.join([*map(encode_record, fresh), *notes])}]\n\n".encode())
-                await send(b"event: now\ndata: %f\n\n" % records.now())
+                await send(f"event: now\ndata: {json.dumps(header() | {'now': records.now()})}\n\n".encode())
 
         return Response(content_type="text/event-stream", stream=Stream(write))
 

@@ -3,7 +3,7 @@ import { MatrixView } from "moot/draw/matrix.js";
 import { PoolView } from "moot/draw/pool.js";
 import { TimelineView } from "moot/draw/timeline.js";
 import { listen } from "moot/input/input.js";
-import { ask, fetchDetails } from "moot/input/requests.js";
+import { ask, fetchDetails, follow } from "moot/input/requests.js";
 import { setting } from "moot/input/storage.js";
 import { render } from "moot/lit.js";
 import { Model } from "moot/model/model.js";
@@ -20,8 +20,6 @@ const TEXT_INTERVAL = 100; // minimum milliseconds between text updates
 const TEXT_MAX_AGE = 500; // keeps "3s ago" current
 const ANNOUNCE_AFTER = 2000; // so that brief states are not read aloud
 const FETCH_INTERVAL = 1000;
-const QUIET = 0.5; // seconds without records, after which late ones are sorted in
-const REORDER_MAX = 50_000; // records; more would take too long to sort
 
 const part = (id) => document.getElementById(id);
 const canvas = (id) => part(id).querySelector("canvas");
@@ -79,35 +77,14 @@ class Page {
       log: null,
       logFilter: "",
     });
-    this.connected = true;
     document.title = `${header.scenario || "A pool"} · moot`;
     if (this.violation) this.showViolation();
     this.arrange();
-    if (header.live) this.follow(header.position);
-  }
-
-  async follow(position) {
-    const onRecords = (records) => {
-      this.model.add(records);
-      this.player.syncClock(this.model.end);
-      this.change();
-    };
-    const onConnected = (connected) => {
-      this.connected = connected;
-      this.change();
-    };
-    const onTime = (now) => {
-      const { model } = this;
-      this.player.syncClock(now);
-      if (!model.hasLateRecords || now - model.end < QUIET || model.records.length > REORDER_MAX) return;
-      model.reorder();
-      this.relayout();
-    };
-    await this.source.follow(position, { onRecords, onConnected, onTime }).catch(() => onConnected(false));
+    if (header.live) follow(this);
   }
 
   can(feature) {
-    return this.connected && Boolean(this.header.can?.includes(feature));
+    return this.player.live && Boolean(this.header.can?.includes(feature));
   }
 
   isShown(panel) {
@@ -250,7 +227,9 @@ class Page {
   }
 
   async submit(input) {
-    if (input.value.trim() && (await this.run(input.value))) input.value = "";
+    const operation = input.value;
+    input.value = ""; // at once, or a second Enter would run it again
+    if (operation.trim() && !(await this.run(operation))) input.value ||= operation;
   }
 
   seek(time) {

@@ -1,7 +1,7 @@
 // The views as a matrix: each row shows how one observer lists the members in the columns.
 import { SYMBOLS, clear, colours, drawTag, drawText, fitText, labelStep, strokePath } from "moot/draw/paint.js";
 import { nameWithRole } from "moot/format.js";
-import { DOWN, PAUSED } from "moot/model/state.js";
+import { PAUSED } from "moot/model/state.js";
 
 const NAMED_MIN = 11; // pixels; lower rows have numbers instead of names
 const DOT = 6; // pixels; smaller cells are drawn as one image
@@ -66,11 +66,11 @@ export class MatrixView {
       const code = state.status(observer, subject);
       const x = left + size * column;
       c.globalAlpha = process === PAUSED ? 0.45 : 1;
-      c.fillStyle = process === DOWN ? palette.dead : palette.pattern[code];
+      c.fillStyle = state.isUp(observer) ? palette.pattern[code] : palette.dead;
       c.beginPath();
       c.roundRect(x + gap / 2, y + gap / 2, size - gap, size - gap, corner);
       c.fill();
-      if (size < 13 || process === DOWN) return;
+      if (size < 13 || !state.isUp(observer)) return;
       c.fillStyle = palette.ink[code];
       c.fillText(SYMBOLS[code], x + size / 2, y + size / 2 + 0.5);
     });
@@ -90,7 +90,7 @@ export class MatrixView {
     const fills = palette.fill.map((colour) => pixel(pixels, colour));
     let index = 0;
     for (const observer of rows) {
-      const isDown = state.processes[observer] === DOWN;
+      const isDown = !state.isUp(observer);
       const start = observer * state.capacity;
       for (const subject of columns) bytes[index++] = isDown ? down : fills[state.cells[start + subject]];
     }
@@ -112,7 +112,7 @@ export class MatrixView {
       const isMarked = isNamed && markedRows.includes(agent);
       if ((row + 1) % rowStep || (!isNamed && isCovered(row, rows, markedRows, 14))) return;
       c.font = font(isNamed ? Math.min(12, size) : 11, isMarked ? 650 : 500);
-      const colour = isMarked ? accent : !isNamed || state.processes[agent] === DOWN ? faint : text;
+      const colour = isMarked ? accent : !isNamed || !state.isUp(agent) ? faint : text;
       drawText(c, names[row], left - 7, top + middle(row), colour, { align: "right" });
     });
     const columnStep = labelStep(size, columns.length < 100 ? 17 : 27);

@@ -1,8 +1,46 @@
-// The requests of a live page. All go through `ask`, which shows their errors.
+// The requests of a live page. `ask` and `follow` show their errors.
 import { download } from "moot/input/storage.js";
 import { UNKNOWN } from "moot/model/state.js";
 
 const LOG_MAX = 20_000; // characters
+const QUIET = 0.5; // seconds without records, after which late ones are sorted in
+const REORDER_MAX = 50_000; // records; more would take too long to sort
+const SILENCE_MAX = 5000; // milliseconds; the server sends its time once a second
+
+// Add new records to the page as they arrive. The page is live only while it hears from the server.
+export async function follow(page) {
+  const { model, player, header } = page;
+  let timer;
+  const onSilence = () => {
+    player.live = false;
+    page.change();
+  };
+  const heard = (now) => {
+    clearTimeout(timer);
+    timer = setTimeout(onSilence, SILENCE_MAX);
+    player.live = true;
+    player.syncClock(now);
+    page.change();
+  };
+  const onRecords = (records) => {
+    model.add(records);
+    heard(model.end);
+  };
+  const onTime = ({ now, ...fields }) => {
+    Object.assign(header, fields);
+    heard(now);
+    if (!model.hasLateRecords || now - model.end < QUIET || model.records.length > REORDER_MAX) return;
+    model.reorder();
+    page.relayout();
+  };
+  heard(header.now);
+  try {
+    await page.source.follow(header.position, { onRecords, onTime, onSilence });
+  } catch (error) {
+    onSilence();
+    page.showError(error.message);
+  }
+}
 
 // Send a request, and return the parsed response. After a failure, it has an `error`.
 export async function ask(page, path, { query, body, parse = JSON.parse } = {}) {

@@ -15,10 +15,11 @@ export class Model {
   constructor({ names = [], remote = false, headline }) {
     this.isDecided = ["good", "bad"].includes(headline?.mark); // whether the run has passed or failed
     this.isRemote = remote; // the process states of remote agents are unknown
-    this.names = [];
-    this.numbers = new Map(); // by name
-    this.agents = []; // agent numbers, in the order that the command line uses
-    this.memberOf = []; // by agent: its member number, which agents with the same name share
+    this.names = [...new Set(names)];
+    this.own = remote ? 0 : this.names.length; // how many of the first agents are known to be the cluster's
+    this.numbers = new Map(this.names.map((name, number) => [name, number])); // by name
+    this.agents = [...this.names.keys()]; // agent numbers, in the order that the command line uses
+    this.memberOf = [...this.agents]; // by agent: its member number, which agents with the same name share
     this.clients = new Set(); // the names of agents that are not members; they have no views, and are not shown
     this.heartbeatClients = new Set(); // the members that have no views, and that their servers must list
     this.samples = []; // by agent: its metrics over time
@@ -27,15 +28,15 @@ export class Model {
     this.namedAgents = new Map(); // the agent that each value of `leader` stands for
     this.effects = new Map(); // by the key of a change: the note that names its trigger
     this.clear();
-    for (const name of names) this.number(name);
   }
 
   // Forget the records and everything that follows from them.
   clear() {
     this.records = [];
     this.hasLateRecords = false; // whether `reorder` would change anything
-    this.now = new PoolState();
+    this.now = new PoolState(this.isRemote);
     this.now.grow(this.names.length);
+    this.now.processes.fill(DOWN, 0, this.own); // until they start
     this.copies = [this.now.copy()];
     this.cached = this.now;
     this.end = 0;

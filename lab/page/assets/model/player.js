@@ -8,11 +8,11 @@ const LIVE_SPAN = 60;
 const EMPTY_SPAN = 20; // the range for a new pool
 
 export class Player {
-  constructor(model, { live, now = 0 }) {
+  constructor(model, { live }) {
     this.model = model;
-    this.live = live;
+    this.live = live; // whether the history is growing
+    this.heardAt = 0; // the latest time that the server has sent
     this.offset = Infinity; // local clock minus the supervisor's clock, in seconds
-    if (live) this.syncClock(now);
     this.cursor = Infinity; // Infinity is the newest time
     this.speed = 1;
     this.isPlaying = false;
@@ -25,11 +25,12 @@ export class Player {
 
   // Estimate the offset from the supervisor's clock. Network delay inflates each sample, so keep the smallest.
   syncClock(now) {
+    this.heardAt = Math.max(this.heardAt, now);
     this.offset = Math.min(this.offset, performance.now() / 1000 - now);
   }
 
   get end() {
-    return this.live ? Math.max(this.model.end, performance.now() / 1000 - this.offset) : this.model.end;
+    return Math.max(this.model.end, this.live ? performance.now() / 1000 - this.offset : this.heardAt);
   }
 
   get time() {

@@ -39,21 +39,20 @@ export class Source {
     return (await this.request(path, query, body)).text();
   }
 
-  // Pass new records and the supervisor's time to the callbacks. Reconnect after network errors.
-  async follow(position, { onRecords, onTime, onConnected }) {
+  // Pass new records and the server's time to the callbacks. Reconnect after network errors.
+  async follow(position, { onRecords, onTime, onSilence }) {
     for (;;) {
       try {
         const response = await this.request("stream", { after: position });
-        onConnected(true);
         for await (const { id, event, data } of events(response.body)) {
-          if (event === "now") onTime(Number(data));
+          if (event === "now") onTime(JSON.parse(data));
           else onRecords(JSON.parse(data));
           position = id || position;
         }
       } catch (error) {
         if (!(error instanceof TypeError)) throw error; // not a network error, but e.g. a rejected token
       }
-      onConnected(false);
+      onSilence();
       await new Promise((resolve) => setTimeout(resolve, RETRY_SECONDS * 1000));
     }
   }

@@ -22,7 +22,7 @@ export function isAlive(code) {
 // The order of statuses in a member's ring and in its timeline row.
 export const DRAW_ORDER = [ALIVE, LEAVING, LEFT, NONE, SUSPECT, FAILED];
 
-// Process states. UNKNOWN applies before an agent starts, and to members whose process is not observed.
+// Process states. UNKNOWN applies to members whose process is not observed, and to remote agents that do not respond.
 export const [UNKNOWN, RUNNING, PAUSED, DOWN] = [0, 1, 2, 3];
 
 // A number for each member. The XOR of the numbers of the members that an observer lists as alive identifies that
@@ -35,7 +35,8 @@ function hash(member) {
 }
 
 export class PoolState {
-  constructor() {
+  constructor(isRemote) {
+    this.isRemote = isRemote;
     this.at = -Infinity;
     this.applied = 0; // number of records applied
     this.size = 0; // members
@@ -59,6 +60,11 @@ export class PoolState {
 
   status(observer, subject) {
     return this.cells[observer * this.capacity + subject];
+  }
+
+  // Whether an agent is known to have a process, which may be paused.
+  isUp(agent) {
+    return this.processes[agent] === RUNNING || this.processes[agent] === PAUSED;
   }
 
   // Whether an agent is running, and has a view that counts.
@@ -127,7 +133,9 @@ export class PoolState {
       this.viewless[agent] = Number(!reveals(capabilities, "members"));
     } else if (what === "paused" && before === RUNNING) this.processes[agent] = PAUSED;
     else if (what === "resumed" && before === PAUSED) this.processes[agent] = RUNNING;
-    else if (["left", "killed", "ended"].includes(what) && before) this.processes[agent] = DOWN;
+    else if (["left", "killed", "ended"].includes(what) && before) {
+      this.processes[agent] = this.isRemote ? UNKNOWN : DOWN;
+    }
     this.recount();
   }
 

@@ -24,7 +24,7 @@ export class Triggers {
   // The cause of a change, or undefined. The note "effects" of lab/page/commentary.py names its trigger.
   causeOf({ key }) {
     const note = this.model.effects.get(key);
-    if (!note) return undefined;
+    if (!note || this.model.isRemote) return undefined; // nothing is known of what happens to remote agents
     if (!this.ofNotes.has(note)) {
       const distance = ({ at }) => Math.abs(at - note.at);
       const [nearest] = this.triggersNamedBy(note).toSorted((a, b) => distance(a) - distance(b));

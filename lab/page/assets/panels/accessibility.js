@@ -29,7 +29,7 @@ function poolText({ model, state }) {
     );
     return html`<li>
       ${nameWithRole(model, agent)}: ${process[state.processes[agent]]};
-      ${counts.filter(Boolean).join(", ") || "no other member is running"}
+      ${counts.filter(Boolean).join(", ") || "no other view is known"}
     </li>`;
   };
   return html`<ul>

@@ -18,6 +18,7 @@ const CHANGES = {
   started: "was started",
   leaving: "is leaving",
 };
+const REMOTE_CHANGES = { started: "is responding", ended: "has stopped responding", left: "is no longer followed" };
 
 export function activity(page) {
   const { model } = page;
@@ -66,7 +67,7 @@ function sectionItem(page, { began, cause, rows }, until) {
   return html`<li class=${began > page.now ? "later" : "earlier"}>
     <h3>${when(page, began)}<span>${describeCause(page.model, cause)}</span></h3>
     ${rows.map((row) => newsRow(page, row, cause))}
-    ${hasEffect || !page.model.observers.length ? nothing : unseen}
+    ${hasEffect || page.model.isRemote || !page.model.observers.length ? nothing : unseen}
     ${mentions(page, began, until)}
   </li>`;
 }
@@ -86,10 +87,7 @@ function describeCause(model, cause) {
   const { kind, display, agent, what } = cause;
   if (kind === "forming") return "The pool forms";
   if (kind === "overload") return describeOverload(cause);
-  if (kind === "life" && model.isRemote) {
-    return `${model.label(agent)} ${what === "started" ? "is responding" : "has stopped responding"}`;
-  }
-  if (kind === "life") return `${model.label(agent)} ${CHANGES[what]}`;
+  if (kind === "life") return `${model.label(agent)} ${(model.isRemote ? REMOTE_CHANGES : CHANGES)[what]}`;
   const code = html`<code>${shortText(model, display)}</code>`;
   return kind === "healed" ? html`${code} is over` : html`${code}${directNote(cause)}${outcome(cause)}`;
 }

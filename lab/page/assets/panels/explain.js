@@ -13,6 +13,7 @@ import {
   PAUSED,
   STATUSES,
   SUSPECT,
+  UNKNOWN,
   sum,
 } from "moot/model/state.js";
 import { SITUATIONS } from "moot/tables.js";
@@ -20,6 +21,7 @@ import { ago, allNames, duration } from "moot/format.js";
 
 const RECENT = 60; // seconds
 const NOT_ALIVE = [FAILED, LEFT, LEAVING, SUSPECT, NONE];
+const NO_OTHER_VIEW = "No other member with a member list is running.";
 const BACK_UP_FIRST =
   "If this is a Nomad or Consul server, starting or removing it can lose data, so first back up each server, " +
   "as `moot why` describes.";
@@ -36,17 +38,27 @@ export function explainMember(model, state, member, now) {
   const namesMember = ({ display }) => model.named(display.names).includes(member);
   const faults = state.faults.filter((fault) => !isPartition(fault) && namesMember(fault));
   let found;
-  if (!life)
-    found = {
-      sentences: [`${counts[ALIVE]} of ${others} members list it as alive. Its own view is unknown.`],
-      offers: [],
-    };
+  if (process === UNKNOWN) found = explainUnknown(about);
+  else if (!life) found = { sentences: ["It has not been started."], offers: [startOf(name, "Start")] };
   else if (!model.observers.length) found = explainProcess(about, process);
   else if (process === DOWN) found = explainEnded(about);
   else if (process === PAUSED) found = explainPaused(about);
   else if (counts[FAILED] || counts[SUSPECT]) found = explainAccused(about, faults);
   else found = explainRunning(about);
   return { ...found, faults };
+}
+
+function startOf(name, label = "Start again") {
+  return { label, operation: `start ${name}` };
+}
+
+// A member that the cluster did not start, or a remote agent whose responses the page does not get.
+function explainUnknown({ model, state, member, now, counts, others, life }) {
+  const sentences = ["Its own view is unknown."];
+  if (life?.what === "ended") sentences.unshift(`This page lost contact with it ${ago(now - life.at)}.`);
+  if (others) sentences.push(`${describeStatuses(model, state, member)}.`);
+  if (model.isRemote && others && counts[FAILED] === others) sentences.push(adviceFor(model, "failed"));
+  return { sentences, offers: [] };
 }
 
 // Without any views, only the state of the process is known.
@@ -58,11 +70,10 @@ function explainProcess({ name, now, life }, process) {
 }
 
 function explainEnded({ model, state, member, name, now, counts, life }) {
-  const start = { label: "Start again", operation: `start ${name}` };
+  const start = startOf(name);
   const when = ago(now - life.at);
   const sentences = [`Its process was killed ${when}.`];
-  if (model.isRemote) sentences[0] = `This page cannot reach it. It last responded ${when}.`;
-  else if (life.what === "left") sentences[0] = `It left the pool, and its process ended ${when}.`;
+  if (life.what === "left") sentences[0] = `It left the pool, and its process ended ${when}.`;
   else if (life.what === "ended") sentences[0] = `Its process exited on its own ${when}.`;
 
   const isFailure = (item) => item.subject === member && item.code === FAILED && item.at >= life.at;
@@ -147,12 +158,15 @@ function explainRunning({ model, state, member, now, counts, others, life }) {
       join = joinAny(model, state, member, targets);
       if (!join.fault) sentences.push(adviceFor(model, "split"));
     }
-  } else if (!others) sentences.push("No other member with a member list is running.");
-  else if (counts[ALIVE] < others) {
-    if (counts[NONE] === others) sentences.push("It is running, but no other member lists it.");
-    else sentences.push(`It is running, but ${describeStatuses(model, state, member, NOT_ALIVE)}.`);
+  } else if (!others) {
+    sentences.push(model.isRemote ? "It responds. This page has no other view." : NO_OTHER_VIEW);
+  } else if (counts[ALIVE] < others) {
+    if (counts[NONE] === others && !model.isRemote) {
+      sentences.push("It is running, but no other member lists it.");
+    } else sentences.push(`It is running, but ${describeStatuses(model, state, member, NOT_ALIVE)}.`);
     if (!state.viewless[member]) join = joinFor(model, state, [member]);
   } else if (model.heartbeatClients.has(member)) sentences.push("It is running, and its servers list it as alive.");
+  else if (model.isRemote) sentences.push(`It responds, and ${describeStatuses(model, state, member)}.`);
   else if (others === 1) sentences.push("It is running, and the other member lists it as alive.");
   else sentences.push(`It is running, and all ${others} others list it as alive.`);
   if (join?.fault) sentences.push(join.hint);

@@ -1,5 +1,5 @@
 // The legend for all pictures.
-import { html } from "moot/lit.js";
+import { html, nothing } from "moot/lit.js";
 import { ALIVE, FAILED, LEAVING, LEFT, NONE, SUSPECT, statusText } from "moot/model/state.js";
 import { badge } from "moot/panels/controls.js";
 
@@ -20,7 +20,7 @@ export function legend({ model }) {
       <li>Rings and cells</li>
       ${[ALIVE, SUSPECT, FAILED, LEAVING, LEFT, NONE].map(status)}
     </ul>
-    ${processes}
+    ${model.isRemote ? nothing : processes}
     <ul class="arrows" aria-label="Arrows in a replay">
       <li>In a replay</li>
       <li>${arrow("none")} gossip (UDP)</li>

@@ -2,7 +2,7 @@
 import { clock, describeListing, printable, programWithVersion, shortText } from "moot/format.js";
 import { KEYS, actionsFor } from "moot/input/actions.js";
 import { html, nothing, render } from "moot/lit.js";
-import { DOWN, NONE, STATUSES } from "moot/model/state.js";
+import { DOWN, NONE, STATUSES, UNKNOWN } from "moot/model/state.js";
 import { operationButton, underlined, withCode } from "moot/panels/controls.js";
 import { legend } from "moot/panels/legend.js";
 import { logPanel } from "moot/panels/logs.js";
@@ -54,7 +54,6 @@ function statusLine(page) {
   const hasOtherProgram = [...names].some((program) => program !== "moot");
   const title = hasOtherProgram ? `${scenario} with ${programs.join(", ")}` : scenario;
   const clearAll = operationButton(page, { label: "Clear all", operation: "clear", key: "c" });
-  const ended = html`<span class="fault error">The cluster has ended. This is its last state.</span>`;
   return html`${runName(page, title)}
     ${header.headline ? headline(header.headline) : nothing}
     <p class="verdict">
@@ -64,11 +63,19 @@ function statusLine(page) {
       ${offer && page.can("process") && page.player.isAtEnd ? operationButton(page, offer) : nothing}
     </p>
     <div class="faults">
-      ${page.connected ? nothing : ended} ${state.faults.map((fault) => activeFault(page, fault))}
+      ${notices(page).map((text) => html`<span class="fault error" role="alert">${printable(text)}</span>`)}
+      ${state.faults.map((fault) => activeFault(page, fault))}
       ${state.faults.length > 1 && page.can("faults") ? clearAll : nothing}
       ${page.can("agents") ? operationButton(page, { label: "Add a member", operation: "add 1", key: "a" }) : nothing}
       <button class="button" aria-label="Shortcuts" title="Shortcuts   (?)" @click=${() => page.showKeys()}>?</button>
     </div>`;
+}
+
+// What the page cannot see at the moment. It cannot tell a server that has ended from a broken connection.
+function notices({ header, player }) {
+  if (!header.live || player.live) return header.silent ?? [];
+  const cause = header.remote ? "moot ui has stopped" : "The cluster has ended";
+  return [`${cause}, or does not respond. This is the last known state.`];
 }
 
 function activeFault(page, { display }) {
@@ -152,6 +159,7 @@ function describeCell(model, state, cell) {
   const observer = model.label(cell.observer);
   const code = state.status(cell.observer, cell.subject);
   if (state.processes[cell.observer] === DOWN) return `${observer} is not running.`;
+  if (state.processes[cell.observer] === UNKNOWN) return `The view of ${observer} is unknown.`;
   const subject = cell.observer === cell.subject ? "itself" : model.label(cell.subject);
   return code === NONE
     ? `${observer} does not list ${subject}.`

@@ -38,10 +38,7 @@ export function explainPool(model, state, now) {
     const details = `named by ${votes} of ${count(running.length, "running member")}`;
     return { mark: votes === running.length ? "good" : "open", summary: `${model.label(leader)} leads`, details };
   }
-  if (!byView.length) {
-    const offer = { label: "Start all", operation: "start all" };
-    return { mark: "bad", summary: "No member is running", details: "", offer };
-  }
+  if (!byView.length) return explainNoView(model, state);
   const { pools, stale } = model.agreementAt(now);
   if (pools === 1) return stale.length ? explainStale(model, stale) : explainAgreement(model, state, byView.flat());
   if (byView.length === 1) return explainSameView(model, state, now, byView[0]);
@@ -52,8 +49,16 @@ export function explainPool(model, state, now) {
   return explainSpreading(model, state, now, byView.flat()) ?? explainDisagreement(model, now, byView);
 }
 
+function explainNoView(model, state) {
+  if (model.isRemote) {
+    return { mark: "open", summary: "No followed agent responds", details: "the state of the pool is unknown" };
+  }
+  const [label, verb] = state.processes.includes(PAUSED) ? ["Resume all", "resume"] : ["Start all", "start"];
+  return { mark: "bad", summary: "No member is running", details: "", offer: { label, operation: `${verb} all` } };
+}
+
 function explainAgreement(model, state, running) {
-  const summary = running.length === 1 ? "One member is responding" : `${allOf(running)} agree`;
+  const summary = allOf(model, running, "agree");
   const hasSuspects = running.some((agent) => state.countsOf(agent)[SUSPECT]);
   return { mark: hasSuspects ? "open" : "good", summary, details: describeView(model, state, running) };
 }
@@ -81,19 +86,23 @@ function describeStale(model, stale) {
 
 // All running agents list the same members as alive, but that list is wrong, as it is just after a crash.
 function explainSameView(model, state, now, running) {
-  const summary = running.length === 1 ? "One member is responding" : `${allOf(running)} have the same view`;
+  const summary = allOf(model, running, "have the same view");
   const details = describeView(model, state, running);
   const isListedAlive = (member) => isAlive(state.status(running[0], member));
   const isOut = (member) => [DOWN, PAUSED].includes(state.processes[member]);
   const late = model.members.find((member) => isOut(member) && isListedAlive(member));
   if (late === undefined) return { mark: "open", summary, details };
   const life = model.lifeAt(late, now);
-  const change = `${model.label(late)} ${CHANGES[life.what] ?? "went down"} ${ago(now - life.at)}`;
-  return { mark: "open", summary, details: `${details} (${change})` };
+  const change = life ? `${CHANGES[life.what] ?? "went down"} ${ago(now - life.at)}` : "has not started";
+  return { mark: "open", summary, details: `${details} (${model.label(late)} ${change})` };
 }
 
-function allOf(running) {
-  return running.length === 2 ? "Both members" : `All ${running.length} members`;
+// A summary of what the running agents have in common. Of a remote pool, the page sees only a part.
+function allOf(model, running, predicate) {
+  const { length } = running;
+  if (length === 1) return model.isRemote ? `The view of ${model.label(running[0])}` : "One member is responding";
+  if (model.isRemote) return `${length} followed agents ${predicate}`;
+  return `${length === 2 ? "Both" : `All ${length}`} members ${predicate}`;
 }
 
 // The view that these agents share, such as "4 alive, moot-2 suspect, moot-3 failed or left". They may differ in

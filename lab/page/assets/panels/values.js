@@ -4,7 +4,7 @@ import { html, nothing } from "moot/lit.js";
 import { DOWN, PAUSED, RUNNING, UNKNOWN } from "moot/model/state.js";
 import { ID } from "moot/model/values.js";
 
-const OUTAGES = { [UNKNOWN]: "not started", [PAUSED]: "paused", [DOWN]: "not running" };
+const OUTAGES = { [UNKNOWN]: "unknown", [PAUSED]: "paused", [DOWN]: "not running" };
 
 // This replaces the views if no agent reports a member list.
 export function valueTable(page) {

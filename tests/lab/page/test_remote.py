@@ -1,0 +1,89 @@
+"""The page of `moot ui --address` says what the followed agents report, and invents no outage."""
+
+import json
+import signal
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+
+from tests.conftest import require_tool
+from tests.lab.page.pages import shows, text, until
+from tests.support.agents import do, reach, run_cluster
+from tests.support.chromium import Chromium
+from tests.support.processes import MOOT, Piped
+
+pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
+
+
+@asynccontextmanager
+async def following(browser: Chromium, *urls: str) -> AsyncIterator[None]:
+    with Piped(*MOOT, "ui", *(f"--address={url}" for url in urls), "--json") as process:
+        await browser.open(json.loads(await trio.to_thread.run_sync(process.stdout.readline))["url"])
+        yield
+        assert process.finish(signal.SIGINT)[0] == 0
+
+
+async def test_an_agent_that_does_not_respond_is_not_an_outage(browser: Chromium) -> None:
+    with run_cluster(size=4, name="far") as cluster:
+        first, *_, last = cluster.status().agents
+        do(cluster, "kill 4")
+        async with following(browser, first.url, last.url):
+            await shows(browser, ".faults", f"{last.url} does not respond")
+            await shows(browser, ".verdict", f"The view of {first.member}")
+            do(cluster, "pause 1")
+            paused_at = await browser.run("return page.player.end")
+            await shows(browser, ".verdict", "No followed agent responds")
+            assert await browser.run("return page.model.lives[0].at(-1).at") < paused_at + 20
+            await browser.key("1")
+            await shows(browser, "#member", "This page lost contact with it")
+            assert "running" not in await text(browser, "header") + await text(browser, "#tools")
+            do(cluster, "resume 1")
+            do(cluster, "start 4")
+            await shows(browser, ".verdict", "2 followed agents agree")
+            await until(browser, "!document.querySelector('.fault')")
+        await shows(browser, ".faults", "moot ui has stopped")
+        assert "Live" not in await text(browser, "#player")
+
+
+async def test_changes_have_no_invented_cause_or_time(browser: Chromium) -> None:
+    with run_cluster(size=3, name="far") as cluster:
+        first, second, _ = cluster.status().agents
+        async with following(browser, first.url, second.url):
+            await shows(browser, ".verdict", "2 followed agents agree")
+            do(cluster, "kill 2")
+            await shows(browser, "#news", f"{second.member} has stopped responding")
+            await shows(browser, "#news", f"now lists {second.member} as failed")
+            do(cluster, "start 2")
+            await shows(browser, "#news", f"{second.member} is responding")
+            await shows(browser, "#news", f"now lists {second.member} as alive")
+            assert "after" not in await text(browser, "#news")
+
+        for operation in ("kill 3", "start 3"):
+            do(cluster, operation)
+            reach(cluster, "agreed")
+        async with following(browser, first.url):
+            await shows(browser, ".verdict", "3 alive")
+            do(cluster, "leave 2")
+            await shows(browser, "#news", "as left")  # older events would have come first
+            assert "failed" not in await text(browser, "#news")
+
+
+@pytest.mark.usefixtures("user_namespaces")
+async def test_real_consul(browser: Chromium) -> None:
+    require_tool("consul", "conda-forge's package consul")
+    with run_cluster(size=3, name="c", program="consul", network="namespaces") as cluster:
+        first, second, _ = cluster.status().agents
+        async with following(browser, first.url, second.url):
+            await shows(browser, ".verdict", "2 followed agents agree")
+            do(cluster, "kill 2")
+            await shows(browser, ".faults", f"{second.url} does not respond")
+            await shows(browser, "#news", "c-1 now lists c-2 as failed")
+            await browser.key("2")
+            await browser.run("""
+                const { FAILED } = await import("moot/model/state.js");  // Consul soon marks a dead server as left
+                page.seek(page.model.news.changes.find(({ code }) => code === FAILED).at);
+            """)
+            await shows(browser, "#member", "c-1 lists it as failed")
+            await shows(browser, "#member", "first back up each server")
