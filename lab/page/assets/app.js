@@ -3,7 +3,8 @@ import { MatrixView } from "moot/draw/matrix.js";
 import { PoolView } from "moot/draw/pool.js";
 import { TimelineView } from "moot/draw/timeline.js";
 import { listen } from "moot/input/input.js";
-import { ask, fetchDetails, follow } from "moot/input/requests.js";
+import { Operations } from "moot/input/operations.js";
+import { fetchDetails, follow } from "moot/input/requests.js";
 import { setting } from "moot/input/storage.js";
 import { render } from "moot/lit.js";
 import { Model } from "moot/model/model.js";
@@ -71,8 +72,9 @@ class Page {
       showsMetrics: false,
       sectionsMax: SECTIONS_MAX,
       textAt: -Infinity,
-      undo: [],
+      operations: new Operations(this),
       error: "",
+      note: "",
       details: {},
       log: null,
       logFilter: "",
@@ -140,8 +142,8 @@ class Page {
     fetchDetails(this);
   }
 
-  showError(text) {
-    this.error = text;
+  showError(error, note = "") {
+    Object.assign(this, { error: error.trim(), note });
     this.change();
   }
 
@@ -203,20 +205,8 @@ class Page {
     this.relayout();
   }
 
-  // Run an operation, which is given as text. Returns whether it succeeded.
-  async run(operation, { canUndo = true } = {}) {
-    this.toEnd();
-    this.showError("");
-    const response = await ask(this, "do", { body: { operation } });
-    if (response.warnings?.length) this.showError(`Warning: ${response.warnings.join("; ")}`);
-    if (response.undo && canUndo) this.undo.push(response.undo);
-    this.change();
-    return !response.error;
-  }
-
-  undoLast() {
-    const operation = this.undo.pop();
-    if (operation) this.run(operation, { canUndo: false });
+  run(operation) {
+    return this.operations.run(operation);
   }
 
   edit(operation) {

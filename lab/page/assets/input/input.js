@@ -91,7 +91,7 @@ function press(page, { key, target, shiftKey }) {
 
 function act(page, key) {
   if (key === "/") page.edit("");
-  else if (key === "u") page.undoLast();
+  else if (key === "u") page.operations.undoLast();
   else if (key === "a") page.run("add 1");
   else if (key === "c") page.run("clear");
   else {

@@ -24,6 +24,7 @@ export async function follow(page) {
   };
   const onRecords = (records) => {
     model.add(records);
+    if (records.some(({ t }) => t === "command" || t === "life")) page.operations.refresh();
     heard(model.end);
   };
   const onTime = ({ now, ...fields }) => {

@@ -195,7 +195,8 @@ function playerBar(page) {
         ${end}
       </button>
     </div>
-    ${page.error ? html`<p class="error" role="alert">${message(page.error)}</p>` : nothing}`;
+    ${page.error ? html`<p class="error" role="alert">${message(page.error)}</p>` : nothing}
+    ${page.note ? html`<p class="hint" role="status">${message(page.note)}</p>` : nothing}`;
 }
 
 // A text from the server, which can have several lines, and commands in backticks.
@@ -208,7 +209,8 @@ function inputLine(page) {
     event.preventDefault();
     page.submit(event.target.elements.operation);
   };
-  const undo = page.undo.at(-1);
+  const { operations } = page;
+  const undo = operations.next;
   const option = ([verb, form]) => html`<option value="${verb} " label="${verb} ${form}"></option>`;
   return html`<form @submit=${submit}>
       <span aria-hidden="true">›</span>
@@ -223,7 +225,7 @@ function inputLine(page) {
       />
     </form>
     <datalist id="verbs">${Object.entries(VERBS).map(option)}</datalist>
-    <button class="button" ?disabled=${!undo} title=${undo || ""} @click=${() => page.undoLast()}>
+    <button class="button" ?disabled=${undo === undefined} title=${undo ?? ""} @click=${() => operations.undoLast()}>
       ${underlined("Undo", "u")}
     </button>`;
 }
