@@ -43,7 +43,8 @@ class Observer:
         self._removed: set[str] = set()
         """The introduced members that the agent has removed at some time."""
         self._keys: tuple[str, ...] | None = None
-        self._leader: str | None = None
+        self.leader: str | None = None
+        """The address that was recorded last."""
 
     def on_introduced(self, introduced: Introduced) -> None:
         """Note that the agent lists these members, without events. The caller records this once for all of them."""
@@ -83,8 +84,8 @@ class Observer:
 
     def on_leader(self, at: float, address: str) -> None:
         """Record the address of the agent's leader, which may be empty, if it has changed."""
-        if address != self._leader:
-            self._leader = address
+        if address != self.leader:
+            self.leader = address
             self._add(Value(at, self._name, LEADER, address))
 
     def entries(self) -> dict[str, Seen]:

@@ -196,7 +196,8 @@ class SimulatedBackend:
             sent = self._traffic[name]
             sample = Sample(now, name, sent.bytes, sent.messages, host.swim.health_score, host.serf.clocks[0])
             self.interpreter.observe(sample)
-            self._read_leader_soon(name)  # no event says that it has stopped awaiting a server
+            if not self._observers[name].leader:  # no event says that it has stopped awaiting a server
+                self._read_leader_soon(name)
             if host.keyring is not None:
                 self._observers[name].on_keys(now, host.keyring.keys)
 
