@@ -14,6 +14,7 @@ from moot.lab.world.world import World
 
 ADDRESS_CLAIMS: Final = (Claim.OLD_ADDRESS, Claim.WRONG_ADDRESS)
 LIST_CLAIMS: Final = (*map(Claim.of, Status), Claim.SUSPECT, *ADDRESS_CLAIMS, *STALE_CLAIMS)
+_SUSPECTED: Final = ", suspected"
 _SUBJECTS: Final[Mapping[Truth, tuple[str, frozenset[Status]]]] = {
     Truth.RUNNING: ("a running {}", frozenset({Status.ALIVE})),
     Truth.PAUSED: ("a paused {}", GONE),
@@ -77,9 +78,11 @@ class WrongView:
     def outcome(self) -> str:
         """A sentence that says how long the entry lasted."""
         observer, subject = self.symptom.observer, self.symptom.subject
-        wrong = self._entry(observer, subject, self.at)
+        ignored = "" if self.symptom.claim is Claim.SUSPECT else _SUSPECTED
+        wrong = self._entry(observer, subject, self.at).removesuffix(ignored)
         for seen in self.world.claims.changes(observer, subject):
-            if seen.at > self.at and (entry := self._entry(observer, subject, seen.at)) != wrong:
+            entry = self._entry(observer, subject, seen.at)
+            if seen.at > self.at and entry.removesuffix(ignored) != wrong:
                 return f"At {seen.at:.1f} s, this entry changed to: {entry}."
         return f"The entry was unchanged when the run ended at {self.world.end:.1f} s."
 
@@ -117,7 +120,7 @@ class WrongView:
     def _entry(self, observer: str, member: str, at: float) -> str:
         seen = self.world.view(observer, member, at)
         address = f" at {seen.address}" if self.symptom.claim in ADDRESS_CLAIMS and seen.address else ""
-        suspicion = ", suspected" if seen.suspected else ""
+        suspicion = _SUSPECTED if seen.suspected else ""
         return f"{_word(seen.status)}{address}{self._metadata(seen, at)}{suspicion}"
 
     def _metadata(self, seen: Seen, at: float) -> str:

@@ -203,6 +203,13 @@ def test_an_entry_goes_wrong_when_it_or_the_truth_changes(
     assert f"The entry went wrong at {since}.0 s." in (tmp_path / "summary.md").read_text()
 
 
+def test_a_suspicion_does_not_end_a_wrong_entry(tmp_path: Path) -> None:
+    views = [saw(11, "a", "c", "failed"), saw(50, "b", "c", "suspect"), saw(55, "b", "c", "failed")]
+    run = history(crash(10, "c"), views)
+    write_report([ran(run, Expect(check="detection", parameters={"within": 30.0}))], tmp_path)
+    assert "At 55.0 s, this entry changed to: failed." in (tmp_path / "summary.md").read_text()
+
+
 def test_the_summary_quotes_the_observer_s_log_from_when_its_entry_went_wrong(tmp_path: Path) -> None:
     lines = {
         2: "too early",
