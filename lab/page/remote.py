@@ -3,7 +3,7 @@
 import math
 from collections.abc import Sequence
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 import trio
 from msgspec.structs import replace
@@ -30,6 +30,13 @@ REMOTE: Final = replace(MOOT, admits_outsiders=True)
 STATUSES: Final = {status.value: status for status in Status}
 
 
+class _Source(NamedTuple):
+    """`is_relay` marks a client agent, which passes on the member list of a server."""
+
+    address: str
+    is_relay: bool
+
+
 class RemotePool:
     """Follows agents with GET requests. This reveals their views, but not their processes or faults.
 
@@ -43,8 +50,8 @@ class RemotePool:
     def __init__(self, addresses: Sequence[str], names: Sequence[str]) -> None:
         self._addresses = list(dict.fromkeys(addresses))
         self._records = RecentRecords()
-        self._observers: dict[str, str] = {}
-        """The member whose view each responding address supplies."""
+        self._sources: dict[str, _Source] = {}
+        """The one agent that supplies each observer's view."""
         self._views: dict[str, dict[str, Seen]] = {}
         """The latest entries of each of these observers."""
         self._silent: dict[str, str] = {}
@@ -74,23 +81,27 @@ class RemotePool:
 
     async def _follow_until_error(self, address: str) -> None:
         client = await self._in_thread(connect, address, TIMEOUT)
-        is_relay = await self._in_thread(_is_relay, client)
-        has_events = client.product == "moot" and not is_relay
+        source = _Source(address, await self._in_thread(_is_relay, client))
+        has_events = client.product == "moot" and not source.is_relay
+        observer = ""
         try:
             async with trio.open_nursery() as nursery:
                 while True:
                     listed = await self._in_thread(member_list, client)
-                    if self._observers.get(address) != listed.observer:  # a client can switch to another server
-                        self._record_loss(address, LifeEvent.LEFT)
-                        self._observers[address] = listed.observer
-                        self._silent.pop(address, None)
+                    self._silent.pop(address, None)
+                    if observer != listed.observer:  # a client can switch to another server
+                        self._record_loss(observer, source)
+                        observer = listed.observer
+                    other = self._sources.get(observer)
+                    if other is None or (other.is_relay and not source.is_relay):
+                        self._sources[observer] = source
                         if has_events:
-                            nursery.start_soon(self._in_thread, self._stream, client, listed.observer)
-                    if not has_events:
+                            nursery.start_soon(self._in_thread, self._stream, client, observer)
+                    if self._sources[observer] == source and not has_events:
                         self._record_list(listed)
                     await trio.sleep(POLL_INTERVAL)
         finally:
-            self._record_loss(address, LifeEvent.LEFT if is_relay else LifeEvent.ENDED)
+            self._record_loss(observer, source)
 
     def _stream(self, client: ApiClient, observer: str) -> None:
         """Record a moot server's detailed view, then its events. Runs in a thread, and raises ApiError."""
@@ -106,11 +117,12 @@ class RemotePool:
                     break
                 trio.from_thread.run_sync(self._record_event, observer, event)
 
-    def _record_loss(self, address: str, how: LifeEvent) -> None:
-        observer = self._observers.pop(address, "")
-        if observer in self._views and observer not in self._observers.values():
-            del self._views[observer]
-            self._records.add(Life(self._records.now(), observer, how))
+    def _record_loss(self, observer: str, source: _Source) -> None:
+        if self._sources.get(observer) == source:
+            del self._sources[observer]
+            if self._views.pop(observer, None) is not None:
+                how = LifeEvent.LEFT if source.is_relay else LifeEvent.ENDED
+                self._records.add(Life(self._records.now(), observer, how))
 
     def _record_list(self, listed: MemberList) -> None:
         """An unknown status counts as `none`."""
@@ -121,7 +133,7 @@ class RemotePool:
         self._record_view(listed.observer, entries)
 
     def _record_view(self, observer: str, entries: Sequence[Seen]) -> None:
-        if observer not in self._views and observer in self._observers.values():
+        if observer not in self._views and observer in self._sources:
             self._views[observer] = {}
             own = next((entry.address for entry in entries if entry.subject == observer), "")
             start = Life(self._records.now(), observer, LifeEvent.STARTED, address=own, capabilities=REMOTE)
@@ -150,7 +162,6 @@ def _entry_of(observer: str, member: MemberView | EventMember, is_suspect: bool)
 
 
 def _is_relay(client: ApiClient) -> bool:
-    """Whether an agent is a client that passes on the member list of a server."""
     if client.product == "moot":
         return not client.agent().gossip_address
     return client.product == "nomad" and is_only_client(client)

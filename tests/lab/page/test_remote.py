@@ -68,22 +68,36 @@ async def test_changes_have_no_invented_cause_or_time(browser: Chromium) -> None
             do(cluster, "leave 2")
             await shows(browser, "#news", "as left")  # older events would have come first
             assert "failed" not in await text(browser, "#news")
+            for operation in ("kill 3", "start 3", "kill 3"):
+                do(cluster, operation)
+                reach(cluster, "agreed")
+            await until(browser, "document.querySelector('.sections').innerText.match(/failed.*alive.*failed/s)")
+
+
+async def test_a_client_that_stops_says_nothing_about_its_server(browser: Chromium) -> None:
+    with run_cluster(size=1, clients=1, name="far") as cluster:
+        server, client = cluster.status().agents
+        async with following(browser, client.url):
+            await shows(browser, ".verdict", f"The view of {server.member}")
+            do(cluster, f"kill {client.name}")
+            await shows(browser, "#news", f"{server.member} is no longer followed")
+        do(cluster, f"start {client.name}")
+        async with following(browser, client.url, server.url):
+            await until(browser, "page.state?.incarnations[0]")  # only the server itself reports these
+            do(cluster, "kill 1")
+            await shows(browser, "#news", f"{server.member} has stopped responding")
 
 
 @pytest.mark.usefixtures("user_namespaces")
 async def test_real_consul(browser: Chromium) -> None:
     require_tool("consul", "conda-forge's package consul")
-    with run_cluster(size=3, name="c", program="consul", network="namespaces") as cluster:
-        first, second, _ = cluster.status().agents
-        async with following(browser, first.url, second.url):
+    with run_cluster(size=1, clients=2, name="c", program="consul", network="namespaces") as cluster:
+        server, client, _ = cluster.status().agents
+        async with following(browser, server.url, client.url):
             await shows(browser, ".verdict", "2 followed agents agree")
-            do(cluster, "kill 2")
-            await shows(browser, ".faults", f"{second.url} does not respond")
-            await shows(browser, "#news", "c-1 now lists c-2 as failed")
+            do(cluster, f"kill {client.name}")  # Consul would soon mark a dead server as left
+            await shows(browser, ".faults", f"{client.url} does not respond")
+            await shows(browser, ".verdict", f"2 alive, {client.member} failed")
             await browser.key("2")
-            await browser.run("""
-                const { FAILED } = await import("moot/model/state.js");  // Consul soon marks a dead server as left
-                page.seek(page.model.news.changes.find(({ code }) => code === FAILED).at);
-            """)
-            await shows(browser, "#member", "c-1 lists it as failed")
+            await shows(browser, "#member", f"{server.member} lists it as failed")
             await shows(browser, "#member", "first back up each server")

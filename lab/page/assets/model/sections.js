@@ -34,7 +34,7 @@ export function sectionsOf(model) {
     const cause = triggers.causeOf(change);
     const period = lastBefore(starts, change.at);
     if (!cause && !unexplained.has(period)) unexplained.set(period, { began: change.at, rows: [] });
-    addChange(cause ? byCause.get(cause) : unexplained.get(period), change);
+    addChange(cause ? byCause.get(cause) : unexplained.get(period), change, model.isRemote);
   }
   // If an overload could explain a run's outcome, the run would be inconclusive.
   const rows = [...unexplained.values()].flatMap((section) => section.rows);
@@ -110,14 +110,15 @@ function wordingOf({ kind, code, before, subject }, cause) {
   return cause?.newcomers && !cause.newcomers.has(subject) ? "learned" : "joined";
 }
 
-// Members that undergo the same change share a row.
-function addChange({ cause, rows }, change) {
+// Members that undergo the same change share a row. A remote pool has no causes that would separate the repeats.
+function addChange({ cause, rows }, change, isRemote) {
   const { at, code, name, value, payload, ltime, subject, observer, of } = change;
   const wording = wordingOf(change, cause);
   const news = { wording, code, name, value, ltime };
   const isSame = (row) => Object.keys(news).every((key) => row[key] === news[key]);
   let row = wording === "leader" ? undefined : rows.findLast(isSame);
-  if (!row || at - row.last > MERGE_WINDOW) {
+  const isRepeat = isRemote && row?.changes.some((each) => each.observer === observer && each.subject === subject);
+  if (!row || isRepeat || at - row.last > MERGE_WINDOW) {
     row = { ...news, payload, began: at, subjects: new Set(), observers: new Set(), changes: [] };
     rows.push(row);
   }
