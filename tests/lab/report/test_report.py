@@ -21,7 +21,7 @@ from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.spec import build_spec
 from moot.lab.language.syntax import parse_operation
 from moot.lab.report.report import write_report
-from moot.lab.runs import library
+from moot.lab.runs import library, simulated
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.recipes import checks_of_recipes
 from tests.support.runs import crash, fault, history, prune, saw
@@ -201,6 +201,19 @@ def test_an_entry_goes_wrong_when_it_or_the_truth_changes(
 ) -> None:
     write_report([ran(history(records), Expect(check=check, parameters={"within": 30.0}))], tmp_path)
     assert f"The entry went wrong at {since}.0 s." in (tmp_path / "summary.md").read_text()
+
+
+def test_a_late_view_fails_at_its_deadline_although_it_suspects_later(tmp_path: Path) -> None:
+    run = history(crash(10, "c"), saw(10.5, "a", "c", "failed"), saw(12, "b", "c", "suspect"))
+    write_report([ran(run, Expect(check="detection", parameters={"within": 1.0}))], tmp_path)
+    assert "At 11.0 s, b lists c as alive" in (tmp_path / "summary.md").read_text()
+
+
+def test_the_page_lists_as_many_passed_checks_as_its_headline_counts(tmp_path: Path) -> None:
+    twice = tuple(Expect(check="convergence", parameters={"within": within}) for within in (100.0, 200.0))
+    scenario = replace(library.scenario("partition-heals"), expects=twice)
+    text = write_report([simulated.run(scenario, 1)], tmp_path).read_text()
+    assert f"{text.count(': passed</b>')} checks passed" in text
 
 
 def test_a_suspicion_does_not_end_a_wrong_entry(tmp_path: Path) -> None:
