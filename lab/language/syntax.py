@@ -275,7 +275,7 @@ VERBS: Final[dict[str, Verb]] = {
     "resume": Verb("MEMBERS", "Resume paused members (SIGCONT).", lambda args: op.Resume(args.members())),
     "start": Verb(
         "MEMBERS [via MEMBERS] [fresh]",
-        "Start members that have exited. `via` names those to join; `fresh` discards the saved state.",
+        "Start members that have exited. `via` names those to join; `fresh` discards all state but the keyring.",
         lambda args: _read_start(op.Start, args),
     ),
     "restart": Verb(
@@ -295,7 +295,7 @@ VERBS: Final[dict[str, Verb]] = {
     ),
     "add": Verb(
         "[N] [GROUP|PROGRAM] [clients] [region NAME] [dc NAME] [config FILE] [tag KEY=VALUE]... [alone]",
-        "Start new members. They join the others, unless you add `alone`.",
+        "Start new members. They get the pool's current keys, and join the others unless you add `alone`.",
         _read_add,
     ),
     "leave": Verb("MEMBERS", "Make members leave the pool and exit.", lambda args: op.Leave(args.members())),
