@@ -1,6 +1,7 @@
 """Parses join targets in the form `[name/]host[:port]`. Commands use this module too, so it must not import trio."""
 
 from moot.common.credentials import UNSUPPORTED, may_hold_credentials
+from moot.common.text import split_host_port
 from moot.gossip.join_failure import FailureKind
 
 
@@ -24,16 +25,10 @@ def parse_target(text: str, default_port: int) -> tuple[str, int]:
     name, slash, rest = text.rpartition("/")
     if slash and not name:
         raise ResolveError("empty node name provided")
-    if rest.startswith("["):
-        host, bracket, tail = rest[1:].partition("]")
-        if not bracket or (tail and not tail.startswith(":")):
-            raise ResolveError("the brackets of an IPv6 address do not match")
-        port = tail[1:]
-    elif rest.count(":") == 1:
-        host, _, port = rest.partition(":")
-    else:
-        host = rest
-        port = ""
+    try:
+        host, port = split_host_port(rest)
+    except ValueError as error:
+        raise ResolveError(str(error)) from None
     if not host:
         raise ResolveError("no host given")
     return host, _port(port) if port else default_port

@@ -12,6 +12,7 @@ from typing import Final
 from moot.common.credentials import redacted
 from moot.common.errors import ConfigError
 from moot.common.lab_host import LAB_HOST_VARIABLE
+from moot.common.text import join_host_port
 from moot.gossip.address import Address, plain_host
 from moot.gossip.config import PROFILES
 from moot.gossip.join_target import ResolveError, parse_target
@@ -115,7 +116,7 @@ def read_targets(argument: str, addresses: Sequence[str], pool: PoolKind) -> lis
     """The addresses to join, each as `host:port`."""
     check_list(argument, addresses, str)
     parsed = (_parse_address(argument, address, DEFAULT_PORTS[pool]) for address in addresses)
-    return [f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in parsed]
+    return [join_host_port(host, port) for host, port in parsed]
 
 
 def read_advertise(advertise: str | None) -> tuple[str, int] | None:

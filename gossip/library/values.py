@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NoReturn
 
+from moot.common.text import join_host_port
 from moot.gossip.messages import serf
 
 
@@ -76,7 +77,7 @@ class Member:
     @property
     def address(self) -> str:
         """Its gossip address as `host:port`, which `join` accepts."""
-        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+        return join_host_port(self.host, self.port)
 
 
 @dataclass(frozen=True, slots=True)

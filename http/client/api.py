@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Literal, TypeVar
 from urllib.parse import quote, unquote_to_bytes, urlencode, urlsplit
 
 from moot.common.credentials import redacted, split_login
+from moot.common.text import join_host_port
 from moot.common.tracebacks import drop_tracebacks
 from moot.http.client.nomad import AgentSelf, JoinCount, Members, read_members
 from moot.http.client.response import INCOMPLETE, NO_RESPONSE, NOT_HTTP, TIMED_OUT, ClientResponse, explain_failure
@@ -161,7 +162,7 @@ class ApiClient:
         self._server_name = server_name or host
         self._address = (host.encode(), port)  # bytes avoid importing `idna`
         self._prefix = quote(parts.path.rstrip("/"), safe="/%")
-        authority = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        authority = join_host_port(host, port)
         self.url = f"{parts.scheme}://{authority}{self._prefix}"
         self._headers = {
             "Host": re.sub("%[^]]*", "", authority),

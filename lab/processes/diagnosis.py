@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from moot.common.text import without_colours
+from moot.common.text import join_host_port, without_colours
 from moot.lab.processes.logs import read_newest, read_oldest
 from moot.lab.processes.secrets import Secrets
 from moot.lab.processes.sockets import listeners
@@ -62,7 +62,7 @@ def describe_listeners(pid: int) -> list[str]:
         found = listeners(pid, "stream")
     except OSError:
         return []
-    addresses = sorted(f"[{host}]:{port}" if ":" in host else f"{host}:{port}" for host, port in found)
+    addresses = sorted(join_host_port(host, port) for host, port in found)
     if not addresses:
         return ["it listens on no TCP port"]
     more = " and others" if len(addresses) > ADDRESSES_MAX else ""

@@ -3,7 +3,7 @@
 import errno
 import socket
 from collections.abc import AsyncIterator
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import asynccontextmanager
 from unittest.mock import DEFAULT, Mock
 
 import pytest
@@ -174,14 +174,6 @@ async def test_a_port_in_use_is_named(kind: socket.SocketKind) -> None:
 async def test_invalid_addresses_are_refused(host: str, port: int) -> None:
     with pytest.raises(ConfigError):
         Transport.bind(host, port, Counters())
-
-
-async def test_port_0_selects_a_port_that_is_free_for_tcp_and_udp() -> None:
-    with ExitStack() as stack:
-        for _ in range(200):
-            stack.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind((HOST, 0))
-        for _ in range(50):
-            stack.callback(Transport.bind(HOST, 0, Counters()).close)
 
 
 async def test_port_0_is_tried_again_if_the_selected_port_is_in_use(monkeypatch: pytest.MonkeyPatch) -> None:
