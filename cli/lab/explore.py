@@ -1,6 +1,7 @@
 """The commands that search for failures, and shrink them: `moot lab explore` and `shrink`."""
 
 import itertools
+import os
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
@@ -36,6 +37,7 @@ from moot.cli.lab.run_options import (
 )
 from moot.common import text
 from moot.common.errors import ConfigError
+from moot.common.files import read_text
 from moot.lab.checks.results import Trial
 from moot.lab.history.symptoms import TEMPORARILY
 from moot.lab.language.program_kinds import kind_of_program
@@ -256,12 +258,8 @@ def _examine(program: str, binary: str | None, dask: str | None) -> cases.Target
 
 def _read_known(file: Path) -> KnownFindings:
     """A missing file has no entries. Raises UsageError."""
-    try:
-        return parse_known_findings(file.read_text(encoding="utf-8", errors="replace"))
-    except FileNotFoundError:
-        return {}
-    except OSError as error:
-        raise click.UsageError(f"{file}: {error.strerror}") from None
+    with usage_errors():
+        return parse_known_findings(read_text(file)) if os.path.exists(file) else {}
 
 
 def _variations(scenarios: Sequence[Scenario], seeds: Iterable[int]) -> Source:

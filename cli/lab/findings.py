@@ -18,6 +18,7 @@ from moot.cli.console import echo
 from moot.common import text
 from moot.common.durations import go_duration
 from moot.common.errors import ConfigError
+from moot.gossip.net.disk.files import write_text
 from moot.lab.checks.results import Result
 from moot.lab.report.report import write_report
 from moot.lab.runs import library
@@ -163,7 +164,7 @@ def _renamed(finding: Finding) -> Result:
 
 def _write(file: Path, content: str) -> None:
     try:
-        file.write_text(content, encoding="utf-8")
+        write_text(file, content)
     except OSError as error:
         raise ConfigError(f"cannot write {file}: {error.strerror}") from None
 

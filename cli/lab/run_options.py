@@ -23,6 +23,8 @@ def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> 
 
 CORES: Final = usable_cores()
 FIRST_SEED: Final = 1
+SEED_COUNT: Final = click.IntRange(1, 100_000)
+"""The `type` of an option that says how many runs to prepare at once."""
 scenario_argument = click.argument("name", metavar="NAME|FILE", shell_complete=_complete)
 scenarios_argument = click.argument("names", nargs=-1, metavar="NAME|FILE...", shell_complete=_complete)
 all_option = click.option("--all", "everything", is_flag=True, help="Use all built-in scenarios.")

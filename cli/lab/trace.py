@@ -17,7 +17,7 @@ from moot.cli.console import DURATION, echo, usage_errors
 from moot.cli.lab.run_options import scenario_argument, scenario_of, seed_option
 from moot.common.durations import format_duration
 from moot.common.errors import ConfigError
-from moot.common.text import count
+from moot.common.text import count, has_suffix
 from moot.gossip.sim.trace import Sent
 from moot.lab.capture.capture import Capture, Captured, OtherTraffic
 from moot.lab.checks.verdicts import describe
@@ -151,13 +151,13 @@ def trace(
     file = Path(name)
     if os.path.isdir(name) and not library.is_built_in(name):
         file = _history_in(file)
-    if capture is not None and file.suffix != ".jsonl":
+    if capture is not None and not has_suffix(file, ".jsonl"):
         raise click.UsageError("--capture needs the history of the run: moot lab trace RUN.jsonl --capture FILE")
     selection = _Selection(first, last, selector)
     with usage_errors():
-        if file.suffix == ".jsonl":
+        if has_suffix(file, ".jsonl"):
             agents = _read_run(file, capture or file.with_suffix(".pcap"), selection)
-        elif file.suffix == ".pcap":
+        elif has_suffix(file, ".pcap"):
             agents = _read_capture(file, selection)
         else:
             agents = _simulate(name, seed, selection)

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
 from moot.common.errors import ConfigError
+from moot.common.files import KIB, read_text
 from moot.http.client.api import VARIABLE_PREFIXES, ApiClient, Product
 from moot.http.client.response import reason_of
 
@@ -78,8 +79,10 @@ def with_standard_port(address: str) -> str:
 
 def _token(variables: Mapping[str, str], product: Product) -> str:
     if product == "consul" and (path := variables.get("CONSUL_HTTP_TOKEN_FILE")):  # Consul also prefers the file
-        with _file_errors("CONSUL_HTTP_TOKEN_FILE", path), open(path, errors="replace") as file:
-            return file.read().strip()
+        try:
+            return read_text(path, 64 * KIB).strip()
+        except ConfigError as error:
+            raise ConfigError(f"CONSUL_HTTP_TOKEN_FILE: {error}") from None
     return next((variables[name] for name in TOKEN_VARIABLES[product] if variables.get(name)), "")
 
 

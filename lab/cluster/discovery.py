@@ -16,6 +16,7 @@ When a new cluster takes the name of an old run or of a dead cluster, that folde
 
 import enum
 import fcntl
+import json
 import os
 import re
 import sys
@@ -38,6 +39,8 @@ RUN = "run.json"
 RUNNING = "running.json"
 STOPPED = "stopped.json"
 PREVIOUS = ".previous"
+FORMAT = 1
+"""The number of the folder's format, which its JSON files have as `format`. Files without one have format 1."""
 CLUSTER_VARIABLE = "MOOT_CLUSTER"
 PROXY_VARIABLES = ("http_proxy", "https_proxy", "ftp_proxy", "grpc_proxy", "all_proxy", "no_proxy")
 """Programs read them in either case."""
@@ -105,6 +108,20 @@ def phase_of(folder: Path) -> Phase | None:
     if os.path.exists(folder / RUNNING) and purpose_of(folder) is Purpose.USER:
         return Phase.DEAD
     return Phase.ENDED
+
+
+def check_format(folder: Path) -> None:
+    """Raises ConfigError if a later version of moot has written a folder, which must then stay as it is."""
+    for name in (STOPPED, RUNNING, RUN):
+        try:
+            found = json.loads((folder / name).read_bytes()).get("format", 1)
+        except (OSError, ValueError, RecursionError, AttributeError):  # whoever needs the file reports that
+            continue
+        if found != FORMAT:
+            raise ConfigError(
+                f"{folder / name} has format {found!r:.20}, but this version of moot reads only format {FORMAT}; "
+                "use the newer version that wrote it, or choose another --name"
+            )
 
 
 def this_host() -> str:

@@ -138,6 +138,7 @@ def take_over(name: str) -> None:
     with _explaining_errors(), _changing_folders() as root:
         if phase_of(root / name) is not Phase.ELSEWHERE:
             raise ConfigError(f"no other host has a cluster {name}; see `moot cluster status`")
+        discovery.check_format(root / name)
         _record_host(root / name)
 
 
@@ -169,6 +170,7 @@ def _create_folder(path: Path, purpose: Purpose) -> bool:
 
 
 def _check_can_start(path: Path) -> None:
+    discovery.check_format(path)
     if phase_of(path) not in (Phase.STOPPED, Phase.DEAD):
         raise ConfigError(f"another command has just started or discarded cluster {path.name}")
 
@@ -189,6 +191,7 @@ def _make_room(path: Path) -> Path:
     if not os.path.lexists(path):  # so a folder that another host creates just now is never taken for a leftover
         return path
     name = path.name
+    discovery.check_format(path)
     match phase_of(path):
         case Phase.RUNNING:
             raise ConfigError(
@@ -233,7 +236,9 @@ def _tidy_old_runs() -> None:
     old_runs = discovery.latest_first([path for path in folders if phase_of(path) is Phase.ENDED])
     temporary = [path for path in folders if discovery.purpose_of(path) is not Purpose.USER]
     for path in folders:
-        with suppress(OSError):  # one damaged folder must not keep other clusters from starting
+        with suppress(OSError, ConfigError):  # one folder must not keep other clusters from starting
+            if path in old_runs or path in temporary:
+                discovery.check_format(path)
             if path in old_runs[RUNS_MAX:] or (path in temporary and phase_of(path) is None):
                 remove_tree(path)
             elif path in temporary and path in old_runs:

@@ -15,13 +15,13 @@ page neither parses nor formats operations. It is ignored when a file is read.
 
 import json
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from hashlib import blake2b
 from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 
 from msgspec import Meta, Struct, ValidationError, to_builtins
 
-from moot.common.decoding import convert
+from moot.common.decoding import convert, json_decoder
 from moot.common.errors import ConfigError
 from moot.lab.history.records import Command, FaultBegan, FaultEnded, Record, Seen, Time, Value, Waited
 from moot.lab.history.values import abbreviated
@@ -42,6 +42,7 @@ from moot.lab.language.syntax import format_operation
 FORMAT: Final = 4
 BackendKind: TypeAlias = Literal["simulator", "real"]
 R = TypeVar("R", bound=Record)
+_decode_plain: Final[Callable[[str | bytes], Record]] = json_decoder(Record).decode
 
 
 class History(Struct, tag_field="moot-history", tag=FORMAT):
@@ -166,7 +167,10 @@ def encode_record(record: Record) -> str:
 
 def decode_record(line: str | bytes) -> Record:
     """Parse one line into a record. Raises ConfigError."""
-    fields = _object(line)
+    try:
+        return _decode_plain(line)
+    except (ValueError, RecursionError):  # also for the few lines with a `display`, or with lone surrogates
+        fields = _object(line)
     fields.pop("display", None)
     try:
         record: Record = convert(fields, Record)
@@ -182,13 +186,19 @@ def is_sample(line: bytes) -> bool:
 
 def load(lines: Iterable[str]) -> History:
     """Parse the lines of a history file. Raises ConfigError with the number of the invalid line."""
-    remaining = iter(lines)
-    history = _decode_header(next(remaining, ""))
-    for number, line in enumerate(remaining, 2):
+    history = None
+    for number, line in enumerate(lines, 1):
         try:
-            history.add(decode_record(line))
+            if line.isspace():
+                continue
+            if history is None:
+                history = _decode_header(line)
+            else:
+                history.records.append(decode_record(line))
         except ConfigError as error:
             raise ConfigError(f"line {number}: {error}") from None
+    if history is None:
+        raise ConfigError("line 1: not a history header")
     return history
 
 
@@ -198,13 +208,14 @@ def _decode_header(line: str) -> History:
     except ConfigError:
         fields = {}
     if "moot-history" not in fields:
-        raise ConfigError("line 1: not a history header")
-    if fields["moot-history"] != FORMAT:
-        raise ConfigError("line 1: another version of moot wrote this history; run the scenario again")
+        raise ConfigError("not a history header")
+    if (found := fields["moot-history"]) != FORMAT:
+        advice = "use the version of moot that wrote it"
+        raise ConfigError(f"this history has format {found!r:.20}, but this version reads only {FORMAT}; {advice}")
     try:
         return convert(fields, History)
     except ValidationError as error:
-        raise ConfigError(f"line 1: {error}") from None
+        raise ConfigError(str(error)) from None
 
 
 def _object(line: str | bytes) -> dict[str, object]:

@@ -7,6 +7,7 @@ from pathlib import Path
 import trio
 
 from moot.common.errors import ConfigError
+from moot.common.files import open_text
 from moot.http.messages import LINES, Request, Response
 from moot.lab.page.bundle import verdicts_in
 from moot.lab.page.commentary import notes_on
@@ -38,7 +39,8 @@ class RecordedRuns:
 def _read(file: Path) -> tuple[dict[str, object], list[str]]:
     """A run's header, with the checks from its report, and the other lines for the page. Raises ConfigError."""
     history = history_of(file)
-    first, *records = file.read_text(errors="replace").rstrip("\n").split("\n")
+    with open_text(file) as lines:
+        first, *records = filter(None, map(str.strip, lines))
     header = json.loads(first) | {"verdicts": verdicts_in(file.with_suffix(".html"), first)}
     return header, [*records, *notes_on(history), *log_records(history.began, logs_beside(file))]
 
@@ -49,7 +51,7 @@ def find_histories(path: Path, on_skip: Callable[[ConfigError], object] = lambda
     `on_skip` gets the reason for each other `.jsonl` file in the folder.
     """
     files, errors = [], []
-    for file in sorted(path.glob("*.jsonl")) if path.is_dir() else [path]:
+    for file in sorted(path.glob("*.[Jj][Ss][Oo][Nn][Ll]")) if path.is_dir() else [path]:
         try:
             history_of(file, lines_max=1)  # checks the header
             files.append(file)

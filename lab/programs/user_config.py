@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import Final
 
 from moot.common.errors import ConfigError
-from moot.gossip.net.disk.files import open_regular
+from moot.common.files import read_text
+from moot.gossip.net.disk.files import only_regular
 
 SUFFIXES: Final = (".hcl", ".json")
 """Only files with these suffixes are read from a directory. Consul also skips any other file that it is given."""
@@ -32,20 +33,20 @@ class UserConfig:
         self._contents: dict[str, bytes] = {}
         self._documents: list[object] = []
         self._is_directory = path.is_dir()
-        file = path
         try:
-            for file in _files_in(path, suffixes) if self._is_directory else [path]:
-                with open_regular(file) as opened:
-                    original = opened.read().decode("utf-8-sig", "surrogateescape")
-                text, found = hcl.without(original, ignores)
-                added_suffix = "" if file.suffix in SUFFIXES else ".json" if hcl.is_json(text) else ".hcl"
-                self._contents[file.name + added_suffix] = text.encode(errors="surrogateescape")
-                self.ignored |= found
-                self._documents.append(json.loads(original) if hcl.is_json(original) else hcl.parse(original))
+            files = _files_in(path, suffixes) if self._is_directory else [path]
         except OSError as error:
-            raise ConfigError(f"{file}: {error.strerror or error}") from None
-        except ValueError as error:
-            raise ConfigError(f"{file}: {error}") from None
+            raise ConfigError(f"{path}: {error.strerror}") from None
+        for file in files:
+            original = read_text(file, opener=only_regular)
+            try:
+                text, found = hcl.without(original, ignores)
+                self._documents.append(json.loads(original) if hcl.is_json(original) else hcl.parse(original))
+            except ValueError as error:
+                raise ConfigError(f"{file}: {error}") from None
+            added_suffix = "" if file.suffix in SUFFIXES else ".json" if hcl.is_json(text) else ".hcl"
+            self._contents[file.name + added_suffix] = text.encode(errors="surrogateescape")
+            self.ignored |= found
 
     def value(self, keys: Sequence[str]) -> object:
         """The value of the first of these dotted keys that is set, even if it is ignored, or None.

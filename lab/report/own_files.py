@@ -1,7 +1,6 @@
 """Recognizes the files of a report by their content, so that moot replaces only what it has written."""
 
 import re
-import stat
 import zlib
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -9,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from moot.common.errors import ConfigError
-from moot.gossip.net.disk.files import replace_file
+from moot.common.files import read_text
 from moot.lab.checks.results import Trial
 from moot.lab.language.scenario import Scenario
 from moot.lab.network.switch.pcap import FILE_HEADER
@@ -34,7 +33,7 @@ def is_foreign(path: Path, mark: bytes) -> bool:
 
 def sealed(text: str) -> str:
     """A scenario's text below a line that shows whether it has been edited."""
-    checksum = zlib.crc32(_encode(text))
+    checksum = zlib.crc32(text.encode(errors="backslashreplace"))
     return f"# The next report replaces this file, unless you edit it ({checksum:08x}).\n{text}"
 
 
@@ -85,24 +84,7 @@ def _marks(folder: Path, names: Sequence[str], has_index: bool, has_captures: bo
 
 def _holds(path: Path, scenario: Scenario) -> bool:
     """Whether a file has this scenario, in any layout."""
-    with suppress(ValueError, ConfigError):
-        found = load(path.read_text(encoding="utf-8-sig"), str(path))
+    with suppress(ConfigError):
+        found = load(read_text(path), str(path))
         return dump(found, path.parent) == dump(scenario, path.parent)
     return False
-
-
-def write(path: Path, text: str) -> None:
-    """Write all of a file or nothing, because a file that a full disk has cut short could lack its mark.
-
-    Raises OSError.
-    """
-    if path.is_file():
-        replace_file(path, _encode(text), stat.S_IMODE(path.stat().st_mode))
-    elif path.exists():  # a pipe or a device
-        path.write_bytes(_encode(text))
-    else:
-        replace_file(path, _encode(text), None)
-
-
-def _encode(text: str) -> bytes:
-    return text.encode(errors="backslashreplace")

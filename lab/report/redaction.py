@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from moot.common.credentials import HIDDEN
+from moot.common.errors import ConfigError
+from moot.common.files import read_text
 from moot.common.text import printable
 from moot.lab.language.scenario import Scenario
 from moot.lab.language.spec import program_name
@@ -86,9 +88,8 @@ class Redaction:
 def _long_strings_in(config: str) -> list[str]:
     """A program can quote the user's configuration in its log. Short strings, such as `INFO`, are too common."""
     try:
-        with open(config, encoding="utf-8", errors="replace") as file:
-            return re.findall(r"""[=:\[,]\s*"([^"\n]{12,})"(?!\s*:)""", file.read())
-    except OSError:  # a history can be judged on a machine that lacks the file
+        return re.findall(r"""[=:\[,]\s*"([^"\n]{12,})"(?!\s*:)""", read_text(config))
+    except ConfigError:  # a history can be judged on a machine that lacks the file
         return []
 
 

@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from moot.common.errors import ConfigError
+from moot.gossip.net.disk.files import replace_file
 from moot.lab.checks.results import Result, Trial
 from moot.lab.runs.library import run_names
 from moot.lab.runs.real import RunOptions, run_trial_on_agents
@@ -58,7 +59,7 @@ def _write(files: dict[Path, bytes], report: Path) -> None:
     try:
         for path, content in files.items():
             (report / path).parent.mkdir(parents=True, exist_ok=True)
-            (report / path).write_bytes(content)
+            replace_file(report / path, content)
     except OSError as error:
         raise ConfigError(f"cannot write the report: {error.filename or report}: {error.strerror}") from None
 

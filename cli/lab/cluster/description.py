@@ -14,6 +14,8 @@ from moot.cli.console import pairs_of, parsed_by, usage_errors
 from moot.cli.lab.cluster.tables import print_warnings
 from moot.cli.lab.options import binary_option, network_option, program_option, serf_option
 from moot.common.errors import ConfigError
+from moot.common.files import read_text
+from moot.common.text import has_suffix
 from moot.gossip.serf.pools import PoolKind
 from moot.lab.language.selectors import check_name
 from moot.lab.language.spec import (
@@ -37,7 +39,7 @@ _WITH_A_FILE: Final = ("network", "no_join", "start")
 
 def size_or_file(text: str) -> int | Path:
     """Parse the argument `N|FILE.toml`. Raises ConfigError."""
-    if text.endswith(".toml"):
+    if has_suffix(text, ".toml"):
         return Path(text)
     if not (text.isascii() and text.isdecimal()):
         raise ConfigError(f"{text!r} is neither a number of members nor a cluster file (FILE.toml)")
@@ -145,7 +147,7 @@ class Description:
         """The cluster with this many members, or the one in a file. Raises UsageError or ConfigError."""
         if isinstance(members, Path):
             _refuse_options()
-            spec = load_cluster(members.read_text(errors="replace"), str(members), local_spec)
+            spec = load_cluster(read_text(members), str(members), local_spec)
         else:
             with usage_errors():
                 given = {key: value for key, value in asdict(self).items() if key not in _WITH_A_FILE} | {

@@ -69,6 +69,15 @@ def replace_file(path: Path, content: bytes, mode: int | None = 0o600) -> None:
             os.close(handle)
 
 
+def write_text(path: Path, text: str) -> None:
+    """Write a user's file in UTF-8, whole or not at all, and keep its permissions. Raises OSError."""
+    content = text.encode(errors="backslashreplace")
+    if path.is_file() or not path.exists():
+        replace_file(path, content, stat.S_IMODE(path.stat().st_mode) if path.exists() else None)
+    else:  # a pipe or a device
+        path.write_bytes(content)
+
+
 def remove_leftovers(path: Path) -> None:
     """Remove the temporary files of processes that were killed in `replace_file(path)`. Errors are ignored.
 
@@ -96,13 +105,18 @@ def _is_abandoned(path: Path) -> bool:
     return True
 
 
-def open_regular(path: Path) -> BinaryIO:
-    """Open a regular file for reading, or raise OSError. Pipes and devices are rejected because they could block."""
-    file = open(path, "rb", opener=lambda path, flags: os.open(path, flags | os.O_NONBLOCK))  # noqa: SIM115  # the caller closes it
-    if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
-        file.close()
+def only_regular(path: str, flags: int) -> int:
+    """An `opener` for `open`. It raises OSError for pipes and devices, because they could block."""
+    descriptor = os.open(path, flags | os.O_NONBLOCK)
+    if stat.S_IFMT(os.fstat(descriptor).st_mode) not in (stat.S_IFREG, stat.S_IFDIR):  # `open` refuses a directory
+        os.close(descriptor)
         raise OSError(errno.EINVAL, "not a regular file")
-    return file
+    return descriptor
+
+
+def open_regular(path: Path) -> BinaryIO:
+    """Open a regular file for reading, or raise OSError."""
+    return open(path, "rb", opener=only_regular)
 
 
 def exists(path: Path) -> bool:

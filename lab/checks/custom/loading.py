@@ -19,6 +19,7 @@ import msgspec
 
 from moot.common.decoding import convert
 from moot.common.errors import ConfigError
+from moot.common.files import read_text
 from moot.lab.checks.custom.run import Run
 from moot.lab.checks.verdicts import Evidence, NotApplicable, Outcome, Verdict
 from moot.lab.history.capabilities import Observable
@@ -144,10 +145,7 @@ def _check_verdict(verdict: object) -> None:
 def load_checker(reference: str) -> OwnChecker[...]:
     """Import the checker `FILE.py:NAME`. This runs the file's code. Raises ConfigError."""
     path, _, name = reference.rpartition(":")
-    try:
-        source = Path(path).read_bytes()
-    except (OSError, ValueError) as error:
-        raise ConfigError(f"{path}: {getattr(error, 'strerror', None) or error}") from None
+    source = read_text(path)
     try:
         with _IMPORTING:
             module = _imported(path, source)
@@ -162,7 +160,7 @@ def load_checker(reference: str) -> OwnChecker[...]:
 
 
 @cache
-def _imported(path: str, source: bytes) -> ModuleType:
+def _imported(path: str, source: str) -> ModuleType:
     """Run a file once for each version of its source."""
     name = f"moot_checkers_{_imported.cache_info().misses}"
     module = module_from_spec(ModuleSpec(name, SourceFileLoader(name, path)))  # tracebacks ask for the loader

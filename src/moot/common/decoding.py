@@ -40,6 +40,12 @@ def decode_json(data: bytes | str, kind: object = Any) -> Any:
         return msgspec.json.decode(data, type=kind)
 
 
+def json_decoder(kind: object) -> msgspec.json.Decoder[Any]:
+    """A decoder that has finished its analysis, so that it needs no lock."""
+    with _LOCK:
+        return msgspec.json.Decoder(kind)
+
+
 def msgpack_decoder(kind: type[T]) -> msgspec.msgpack.Decoder[T]:
     """A decoder that has finished its analysis, so that it needs no lock."""
     with _LOCK:

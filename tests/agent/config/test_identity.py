@@ -80,7 +80,7 @@ def test_a_full_disk_leaves_no_half_of_a_node_id(tmp_path: Path, call: str, monk
 @pytest.mark.parametrize("content", [b"", b"junk", b"\xff\xfe"])
 def test_a_broken_node_id_is_an_error_that_names_the_file(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "node-id").write_bytes(content)
-    with pytest.raises(ConfigError, match="node-id contains no UUID; remove the file"):
+    with pytest.raises(ConfigError, match=r"node-id (contains no UUID; remove the file|is not UTF-8)"):
         node_id(tmp_path)
 
 

@@ -169,5 +169,5 @@ def test_a_name_that_another_host_takes_at_the_same_moment_stays_with_that_host(
 
 def test_the_advice_for_an_unreadable_cluster_keeps_its_data() -> None:
     running("a").release()
-    with pytest.raises(ConfigError, match=r"another version of moot wrote it, use that version.*keep the members"):
+    with pytest.raises(ConfigError, match=r"running\.json: Expecting value.*keep the members"):
         load_cluster("a")

@@ -1,0 +1,119 @@
+"""What users have stored keeps opening, whole. `fixtures/stored` has files that releases wrote; never edit them."""
+
+import json
+import shutil
+import tomllib
+from base64 import b64encode
+from pathlib import Path
+
+import pytest
+
+from moot.agent.config.identity import node_id
+from moot.gossip.net.disk.files import load_keys
+from moot.gossip.serf.snapshot import replay
+from moot.lab.cluster.client import find
+from moot.lab.cluster.folder_lifecycle import create_state_folder
+from moot.lab.cluster.lines import encode_line
+from moot.lab.cluster.saved import SavedRun, load_cluster
+from moot.lab.page.bundle import verdicts_in
+from moot.lab.runs import library
+from moot.lab.runs.scenario_file import dump
+from tests.cli.commands import moot
+
+STORED = Path(__file__).parent / "fixtures" / "stored" / "0.11.4"
+FINDING = "running-as-leaving-after-missed-force-leave"
+
+
+@pytest.fixture
+def kept(own_state_folder):
+    """A stopped cluster of four members, of which the third was killed."""
+    return Path(shutil.copytree(STORED / "kept", create_state_folder() / "kept"))
+
+
+def contents(folder):
+    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+
+def change(file, **fields):
+    file.write_text(json.dumps(json.loads(file.read_text()) | fields))
+
+
+@pytest.mark.parametrize(
+    ("history", "outcome", "reason"),
+    [
+        ("saved.jsonl", "passed", "checks passed"),
+        ("report/slow-detection-simulator-1.jsonl", "failed", "as alive for 4.588s after it crashed (limit: 1s)"),
+        (f"finding/{FINDING}-real-7.jsonl", "failed", "moot-1 listed moot-2 as leaving for at least 154.344s"),
+    ],
+)
+def test_a_history_keeps_its_records_and_its_verdict(history, outcome, reason):
+    header, *records = map(json.loads, (STORED / history).read_text().splitlines())
+    new_header, *new_records = map(json.loads, library.history_of(STORED / history).dump())
+    assert new_records == records
+    assert header.keys() - new_header.keys() <= {"headline", "mentions"}  # a report adds these for its page
+    assert new_header.items() <= header.items()
+    (run,) = json.loads(moot("lab", "judge", str(STORED / history), "--json").stdout)["runs"]
+    assert run["outcome"] == outcome
+    assert reason in run["reason"]
+
+
+@pytest.mark.parametrize("name", ["saved.toml", "report/slow-detection-simulator-1.toml", f"finding/{FINDING}.toml"])
+def test_a_scenario_keeps_all_its_keys(name):
+    file = STORED / name
+    assert tomllib.loads(dump(library.scenario(str(file)), file.parent)) == tomllib.loads(file.read_text())
+
+
+def test_a_report_shows_its_checks_and_can_be_written_again(tmp_path):
+    report = Path(shutil.copytree(STORED / "report", tmp_path / "report"))
+    (history,) = report.glob("*.jsonl")
+    assert "detection" in json.dumps(verdicts_in(history.with_suffix(".html"), history.read_text().split("\n")[0]))
+    again = moot("lab", "run", str(history.with_suffix(".toml")), "--sim", "--report", str(report))
+    assert again.returncode == 1
+    assert "as alive for 4.588s" in (report / "junit.xml").read_text()
+
+
+def test_an_agents_data_directory_keeps_its_id_keys_and_members():
+    folder = STORED / "agent" / "moot"
+    assert node_id(folder) == (folder / "node-id").read_text().strip()
+    keys = [b64encode(key).decode() for key in load_keys(folder / "local.keyring")]
+    assert keys == json.loads((folder / "local.keyring").read_text())
+    restored = replay([(folder / "local.snapshot").read_bytes()], rejoin_after_leave=False)
+    assert (str(restored.alive["b.global"]), restored.warnings) == ("127.0.0.12:4648", [])
+
+
+def test_a_stopped_cluster_keeps_all_its_fields(kept):
+    stored = json.loads((kept / "stopped.json").read_text())
+    assert json.loads(encode_line(load_cluster("kept"))) == stored | {"format": 1}
+    assert len(SavedRun(kept).history().records) == len((kept / "history.jsonl").read_text().splitlines())
+
+
+@pytest.mark.slow
+@pytest.mark.live
+def test_a_stopped_cluster_starts(kept):
+    change(kept / "stopped.json", working_directory=str(kept))
+    try:
+        started = moot("cluster", "start", "--name", "kept")
+        assert started.returncode == 0, started.stderr
+        assert [agent.is_running for agent in find("kept").status().agents] == [True, True, False, True]
+        id_file = Path("agents/kept-4/moot/node-id")
+        assert (kept / id_file).read_text() == (STORED / "kept" / id_file).read_text()
+    finally:
+        moot("cluster", "down", "--name", "kept")
+
+
+@pytest.mark.parametrize("command", ["start", "down", "up 1 --detach", "logs"])
+def test_a_newer_format_is_refused_and_left_unchanged(kept, command):
+    change(kept / "stopped.json", format=99, unknown=True)
+    before = contents(kept)
+    refused = moot("cluster", *command.split(), "--name", "kept")
+    assert refused.returncode != 0
+    assert "stopped.json has format 99" in refused.stderr
+    assert contents(kept) == before
+
+
+def test_a_refused_value_is_named_with_its_file(kept):
+    file = kept / "stopped.json"
+    file.write_text(file.read_text().replace('"push_pull_interval":5.0', '"push_pull_interval":0.0'))
+    message = moot("cluster", "start", "--name", "kept").stderr
+    assert "stopped.json" in message
+    assert "push_pull_interval" in message
