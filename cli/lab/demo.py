@@ -7,7 +7,7 @@ from collections.abc import Callable
 import click
 
 from moot.agent.serf_rpc.client import RpcClient
-from moot.cli.console import exit_on_signal
+from moot.cli.interruptions import exit_on_signal
 from moot.cli.lab.cluster.tables import print_members
 from moot.common.errors import MootError
 from moot.http.client.api import ApiClient, ApiError

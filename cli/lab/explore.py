@@ -12,16 +12,9 @@ from typing import Final, NamedTuple
 
 import click
 
-from moot.cli.console import (
-    DURATION,
-    echo,
-    exit_on_signal,
-    inconclusive_errors,
-    json_option,
-    outliving_readers,
-    print_json,
-    usage_errors,
-)
+from moot.cli.arguments import DURATION, inconclusive_errors, json_option, usage_errors
+from moot.cli.console import echo, print_json
+from moot.cli.interruptions import exit_on_signal, outliving_readers
 from moot.cli.lab.findings import FindingFiles, earlier_result, finding_json, follow, print_finding, save
 from moot.cli.lab.options import binary_option, program_option, speed_option
 from moot.cli.lab.run_options import (

@@ -7,7 +7,8 @@ from typing import Final
 
 import click
 
-from moot.cli.console import echo, usage_errors
+from moot.cli.arguments import usage_errors
+from moot.cli.console import echo
 from moot.common.system import usable_cores
 from moot.lab.language.scenario import Scenario
 from moot.lab.language.spec import shared_name_warnings

@@ -13,7 +13,8 @@ from typing import Final, TypeAlias
 import click
 from msgspec import Struct
 
-from moot.cli.console import DURATION, echo, usage_errors
+from moot.cli.arguments import DURATION, usage_errors
+from moot.cli.console import echo
 from moot.cli.lab.run_options import scenario_argument, scenario_of, seed_option
 from moot.common.durations import format_duration
 from moot.common.errors import ConfigError

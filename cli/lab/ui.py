@@ -7,7 +7,9 @@ from pathlib import Path
 import click
 import trio
 
-from moot.cli.console import echo, inspected, json_option, print_json
+from moot.cli.arguments import json_option
+from moot.cli.connection import inspected
+from moot.cli.console import echo, print_json
 from moot.cli.lab.options import name_option, open_in_browser, page_host_option
 from moot.cli.names import resolve_address
 from moot.http.client.api import Unreachable

@@ -6,20 +6,9 @@ from collections.abc import Mapping, Sequence
 import click
 import msgspec
 
-from moot.cli.console import (
-    Cell,
-    StatusCell,
-    address_option,
-    client_options,
-    complete_member,
-    connected,
-    echo,
-    json_option,
-    pairs_of,
-    print_json,
-    print_table,
-    print_wrapped,
-)
+from moot.cli.arguments import address_option, json_option, pairs_of
+from moot.cli.connection import client_options, complete_member, connected
+from moot.cli.console import Cell, StatusCell, echo, print_json, print_table, print_wrapped
 from moot.cli.names import full_names
 from moot.common.text import count, natural, printable
 from moot.http.client.api import ApiClient

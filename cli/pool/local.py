@@ -7,7 +7,7 @@ from typing import NamedTuple, get_args
 
 import click
 
-from moot.cli.console import inspected, note_override
+from moot.cli.connection import inspected, note_override
 from moot.cli.names import Target, agent_at, check_running, clusters_for, find_target
 from moot.cli.pool.serf import serf_members
 from moot.common.errors import ConfigError, MootError

@@ -12,7 +12,9 @@ from math import inf
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from moot.common.text import count, natural, printable, without_colours
+import click
+
+from moot.common.text import count, natural, printable
 from moot.lab.checks.verdicts import Evidence
 from moot.lab.history.history import History
 from moot.lab.history.records import Command, Life, Seen, Value
@@ -105,7 +107,7 @@ def _read(agent: str, path: Path, began: float) -> Iterator[LogLine]:
     at = 0.0
     for line in read_newest(path, 0, LOG_MAX).data.splitlines():
         # Escaped colours and tabs would stick to the next word, which the filter for secrets then misses.
-        text = without_colours(shortened(line[: 4 * LINE_LENGTH_MAX].decode(errors="replace"), LINE_LENGTH_MAX))
+        text = click.unstyle(shortened(line[: 4 * LINE_LENGTH_MAX].decode(errors="replace"), LINE_LENGTH_MAX))
         text = text.replace("\t", " ").strip()
         if stamp := _stamp_of(text):
             text = text.removeprefix(stamp.text).lstrip()

@@ -6,7 +6,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from moot.common.text import join_host_port, without_colours
+import click
+
+from moot.common.text import join_host_port
 from moot.lab.processes.logs import read_newest, read_oldest
 from moot.lab.processes.secrets import Secrets
 from moot.lab.processes.sockets import listeners
@@ -53,7 +55,7 @@ def log_excerpt(path: Path, after: int) -> list[str]:
 
 
 def _lines(data: bytes) -> list[str]:
-    return [line for line in without_colours(data.decode(errors="replace")).splitlines() if line.strip()]
+    return [line for line in click.unstyle(data.decode(errors="replace")).splitlines() if line.strip()]
 
 
 def describe_listeners(pid: int) -> list[str]:

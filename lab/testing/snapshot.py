@@ -6,9 +6,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
+import click
 from msgspec.structs import replace
 
-from moot.common.text import printable, without_colours
+from moot.common.text import printable
 from moot.lab.checks.results import Result
 from moot.lab.checks.verdicts import Evidence, failed
 from moot.lab.history.history import History
@@ -70,7 +71,7 @@ class Snapshot:
             failure = Failure(error, max((record.at for record in self.history.records), default=0.0))
         if failure.result is not None:
             return failure.result
-        message, *details = without_colours(f"{type(error).__name__}: {error}").splitlines()[:MESSAGE_LINES]
+        message, *details = click.unstyle(f"{type(error).__name__}: {error}").splitlines()[:MESSAGE_LINES]
         verdict = failed(message, [Evidence(failure.at, message)]).noting(*map(str.strip, details))
         abort_reason = next((end.abort_reason for end in self.history.of(Ended)), "")
         return Result(self.scenario, self.history, ((Expect(check="test"), verdict),), error=abort_reason)

@@ -19,8 +19,8 @@ import pytest
 from msgspec import convert
 
 from moot.cli import main
-from moot.cli.console import STOP_SIGNALS, Interrupted, exit_on_signal, outliving_readers
 from moot.cli.dashes import with_double_dashes
+from moot.cli.interruptions import STOP_SIGNALS, Interrupted, exit_on_signal, outliving_readers
 from moot.cli.pool.events import event_line, reply_text
 from moot.common.errors import ConfigError
 from moot.gossip.config import WAN
@@ -249,7 +249,7 @@ def test_a_closed_pipe_gives_no_traceback() -> None:
 
 
 def test_a_join_may_take_a_lookup_and_a_connection_with_the_slowest_profile() -> None:
-    with patch("moot.cli.console.connect", side_effect=ConfigError("enough")) as connect:
+    with patch("moot.cli.connection.connect", side_effect=ConfigError("enough")) as connect:
         moot("join", "seeds.test", "--address", "http://127.0.0.1:1")
     _, timeout = connect.call_args.args
     assert timeout > 2 * WAN.stream_timeout

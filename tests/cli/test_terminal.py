@@ -14,6 +14,7 @@ from typing import TypeAlias
 
 import pytest
 
+from moot.cli.console import print_table
 from moot.lab.cluster.client import find
 from moot.lab.cluster.discovery import Phase, clusters_in, running_clusters
 from tests.cli.commands import complete, moot
@@ -277,3 +278,8 @@ def test_a_full_disk_is_reported_after_the_cleanup(own_state_folder: Path) -> No
     after = find().status().agents
     assert all(agent.is_running for agent in after)
     assert {agent.pid for agent in after} != {agent.pid for agent in before}
+
+
+def test_a_table_aligns_wide_characters(capsys):
+    print_table(["Name", "Status"], [["東京-1", "alive"], ["e\N{COMBINING ACUTE ACCENT}", "left"]])
+    assert capsys.readouterr().out == "Name    Status\n東京-1  alive\ne\N{COMBINING ACUTE ACCENT}       left\n"

@@ -10,7 +10,7 @@ import click
 from click.core import ParameterSource
 from msgspec.structs import replace
 
-from moot.cli.console import pairs_of, parsed_by, usage_errors
+from moot.cli.arguments import pairs_of, parsed_by, usage_errors
 from moot.cli.lab.cluster.tables import print_warnings
 from moot.cli.lab.options import binary_option, network_option, program_option, serf_option
 from moot.common.errors import ConfigError

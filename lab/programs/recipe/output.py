@@ -5,12 +5,12 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final, NamedTuple, cast
 
+import click
 import msgspec
 from msgspec import UNSET, UnsetType
 
 from moot.common.decoding import decode_json
 from moot.common.errors import MootError
-from moot.common.text import without_colours
 from moot.lab.history.metadata import Metadata
 from moot.lab.history.values import Json, abbreviated, text_of
 from moot.lab.language.views import IP_ADDRESS
@@ -54,7 +54,7 @@ def excerpt(output: bytes) -> str:
     if len(output) > EXCERPT_MAX:
         half = EXCERPT_MAX // 2
         output = output[:half] + b" ... " + output[-half:]
-    text = " ".join(without_colours(output.decode(errors="replace")).split())
+    text = " ".join(click.unstyle(output.decode(errors="replace")).split())
     return "".join(character if character.isprintable() else "?" for character in text) or "(nothing)"
 
 

@@ -12,7 +12,7 @@ from unittest.mock import patch
 import click
 import pytest
 
-from moot.cli.console import exit_on_signal
+from moot.cli.interruptions import exit_on_signal
 from moot.common.errors import MootError
 from moot.lab.runs.workers import wait_interruptibly, workers
 from tests.support.processes import TIMEOUT
