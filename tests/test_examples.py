@@ -81,8 +81,7 @@ def test_the_pytest_example_in_the_readme_passes(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "name",
     [
-        "guides/agent",
-        "guides/cluster",
+        "guides/tutorial",
         "reference/configuration",
         "guides/events",
         "guides/lab",

@@ -1,4 +1,4 @@
-"""What moot does differently on macOS. See docs/reference/macos.md."""
+"""What moot does differently on macOS. See docs/reference/limits.md."""
 
 import os
 import re

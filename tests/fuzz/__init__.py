@@ -1,4 +1,4 @@
-"""Fuzzers for everything that moot reads from a network or a file. See docs/background/fuzzing.md."""
+"""Fuzzers for everything that moot reads from a network or a file. See CONTRIBUTING.md."""
 
 from importlib import import_module
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Generates the figures of docs/background/judging.md, by running the scenario and the commands on that page."""
+"""Generates the figures of docs/background/lab-design.md, by running the scenario and the commands on that page."""
 
 import re
 from collections.abc import Iterator

@@ -2,7 +2,7 @@
 
     python -m tests.support.windows HISTORY CHECK OBSERVER
 
-docs/background/judging.md explains the output.
+docs/background/lab-design.md explains the output.
 """
 
 import sys

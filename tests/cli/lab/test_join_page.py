@@ -1,4 +1,4 @@
-"""The lesson in docs/guides/join.md prints what the page shows."""
+"""The lesson in docs/guides/tutorial.md prints what the page shows."""
 
 import re
 import subprocess
@@ -14,7 +14,7 @@ from tests.conftest import require_tool
 from tests.support.processes import TIMEOUT, until, within
 
 pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
-PAGE = Path(__file__).parents[3] / "docs" / "guides" / "join.md"
+PAGE = Path(__file__).parents[3] / "docs" / "guides" / "tutorial.md"
 COMMAND = re.compile(r"^\$ (.*)\n((?:(?!```|\$ ).*\n)*)", re.MULTILINE)
 PAGE_NETWORK = "127.77.0."
 

@@ -19,7 +19,7 @@ SIMULATED = re.compile(r"^\$ moot (lab (trace|sweep|new) .*)\n((?:(?!```|\$ ).*\
 """Commands whose output is always the same, and their output on the page."""
 
 
-@pytest.mark.parametrize("name", ["guides/swim.md", "reference/lab-reference.md"])
+@pytest.mark.parametrize("name", ["guides/swim.md", "reference/scenarios.md"])
 def test_simulated_runs_print_what_the_page_shows(
     name: str, request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -24,7 +24,7 @@ These are all the names that moot exports. `make docs` generates this page from 
 - [`moot.lab`](#mootlab) has what you need to write [your own checks](checkers.md#own-checkers).
 """
 DESCRIBED_ELSEWHERE = {
-    "Settings": "The scenario reference lists [the keys](scenario-reference.md#settings).",
+    "Settings": "The scenario reference lists [the keys](scenarios.md#settings).",
     "LifeEvent": "The values of `Life.what`. Each is also a string, such as `killed`.",
     "Views": "A mapping in which `views[observer][member]` is the status with which the observer lists the member.",
 }
@@ -73,7 +73,7 @@ def describe_module(module: ModuleType, described: set[str]) -> Iterator[str]:
 def describe_records(records):
     yield "### Records"
     yield (
-        "Pass one of these types to `History.of`. [The history file](lab-reference.md#the-history-file) describes "
+        "Pass one of these types to `History.of`. [The history file](scenarios.md#the-history-file) describes "
         "them under their `t`, with their fields. Each also has the time `at`, and an `operation` has its `verb`."
     )
     rows = [f"| `{each.__name__}` | `{each.__struct_config__.tag}` |" for each in records]
