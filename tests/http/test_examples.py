@@ -16,8 +16,8 @@ from tests.http.test_contract import paths
 from tests.support.agents import OTHER_KEY, Pool
 
 PAGE = (Path(__file__).parents[2] / "docs" / "reference" / "http-api.md").read_text()
-ENDPOINT = re.compile(r"^\| `(GET|PUT) (/\S+)` \|", re.MULTILINE)
-EXAMPLE = re.compile(r'^\$ (curl -sN? (?:-X (PUT) )?"\$[AC](/[\w/-]+).*)\n((?:(?!\$ |```).*\n)*)', re.MULTILINE)
+ENDPOINT = re.compile(r"(?:^\||`,) `(GET|PUT) (/[^`]+)(?=`)", re.MULTILINE)
+EXAMPLE = re.compile(r'^\$ (curl -sN? (?:-X (PUT) )?"\$A(/[\w/-]+).*)\n((?:(?!\$ |```).*\n)*)', re.MULTILINE)
 """A command, its method unless that is GET, its path, and the response that the page shows."""
 
 
@@ -54,7 +54,7 @@ def test_the_examples_work() -> None:
         for command, method, _, documented in examples:
             endless = "-sN" in command and not method
             limited = f"{command} --max-time {2 if endless else 60} -w ' %{{http_code}}'"
-            variables = {**os.environ, "A": url, "C": url}
+            variables = {**os.environ, "A": url}
             done = subprocess.run(["sh", "-c", limited], env=variables, capture_output=True, text=True, check=False)
             body, _, status = done.stdout.rpartition(" ")
             assert (status, done.returncode) == ("200", 28 if endless else 0), (command, done)
