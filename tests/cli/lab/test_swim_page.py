@@ -28,6 +28,9 @@ def test_simulated_runs_print_what_the_page_shows(
 
     def renewed(found: re.Match[str]) -> str:
         command = found[1].split()
+        if found[3].startswith("…"):  # the page shows only a sweep's closing table
+            _, _, table = moot(*command).stdout.partition("\n\n")
+            return f"$ moot {found[1]}\n…\n{table}"
         if found[2] != "trace":
             return f"$ moot {found[1]}\n{moot(*command).stdout}"
         with on_terminal(*command, COLUMNS="80") as terminal:
