@@ -169,7 +169,7 @@ def _wrong_entries(context: CheckContext, prop: Property[str]) -> Iterator[tuple
     for agent, observer in epoch.up.items():
         if agent not in epoch.awake or not observer.start.capabilities.has_list or not observer.is_readable:
             continue
-        window = CheckWindow(epoch.span, observer, epoch.disturbance, epoch)
+        window = CheckWindow(Span(context.world.end, inf), observer, epoch.disturbance, epoch)
         for member in prop.subjects(agent):
             wrong = next(
                 (each for each in prop.wrong_spans(window, member) if each.span.covers(context.world.end)), None

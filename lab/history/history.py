@@ -16,10 +16,12 @@ page neither parses nor formats operations. It is ignored when a file is read.
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator
+from functools import cache
 from hashlib import blake2b
 from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 
 from msgspec import Meta, Struct, ValidationError, to_builtins
+from msgspec.structs import force_setattr
 
 from moot.common.decoding import convert, json_decoder
 from moot.common.errors import ConfigError
@@ -42,6 +44,7 @@ from moot.lab.language.syntax import format_operation
 FORMAT: Final = 4
 BackendKind: TypeAlias = Literal["simulator", "real"]
 R = TypeVar("R", bound=Record)
+_encode: Final = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
 _decode_plain: Final[Callable[[str | bytes], Record]] = json_decoder(Record).decode
 
 
@@ -121,6 +124,8 @@ class Display(Struct, omit_defaults=True):
 
 
 def _display(record: Record) -> Display | None:
+    if isinstance(record, Seen):  # by far the most common case
+        return None
     if isinstance(record, Waited):
         return Display(format_goal(record.goal))
     if isinstance(record, Value) and record.text is not None:
@@ -153,16 +158,20 @@ def _parts(operation: Operation) -> list[str | Selector]:
 
 def encode_record(record: Record) -> str:
     """Encode a record as one line of ASCII. Times are rounded to microseconds."""
-    # drop default values by hand, because msgspec's omit_defaults compares floats by identity
-    defaults = dict(zip(reversed(record.__struct_fields__), reversed(record.__struct_defaults__), strict=False))
+    defaults = _defaults_of(type(record))  # dropped by hand, because msgspec compares floats by identity
     fields = {
-        key: round(value, 6) if isinstance(value, float) and key != "value" else value
+        key: round(value, 6) if type(value) is float and key != "value" else value
         for key, value in to_builtins(record).items()
-        if getattr(record, key, value) != defaults.get(key)
+        if key not in defaults or getattr(record, key) != defaults[key]
     }
     if display := _display(record):
         fields["display"] = to_builtins(display)
-    return json.dumps(fields, separators=(",", ":"))
+    return _encode(fields)
+
+
+@cache
+def _defaults_of(kind: type[Record]) -> dict[str, object]:
+    return dict(zip(reversed(kind.__struct_fields__), reversed(kind.__struct_defaults__), strict=False))
 
 
 def decode_record(line: str | bytes) -> Record:
@@ -187,6 +196,7 @@ def is_sample(line: bytes) -> bool:
 def load(lines: Iterable[str]) -> History:
     """Parse the lines of a history file. Raises ConfigError with the number of the invalid line."""
     history = None
+    known: dict[object, object] = {}
     for number, line in enumerate(lines, 1):
         try:
             if line.isspace():
@@ -194,12 +204,21 @@ def load(lines: Iterable[str]) -> History:
             if history is None:
                 history = _decode_header(line)
             else:
-                history.records.append(decode_record(line))
+                history.records.append(_sharing(decode_record(line), known))
         except ConfigError as error:
             raise ConfigError(f"line {number}: {error}") from None
     if history is None:
         raise ConfigError("line 1: not a history header")
     return history
+
+
+def _sharing(record: Record, known: dict[object, object]) -> Record:
+    """Let the changes of views share their equal names and metadata, which would take most of their memory."""
+    if isinstance(record, Seen):
+        for field in ("observer", "subject", "address", "metadata"):
+            value = getattr(record, field)
+            force_setattr(record, field, known.setdefault(value, value))
+    return record
 
 
 def _decode_header(line: str) -> History:

@@ -56,7 +56,7 @@ def one_file(lines: Iterable[str], title: str = "moot", verdicts: str = "") -> s
     that have the nonce, and the browser passes that permission on to the modules that they import. The nonce is a
     hash of all text that comes from a run, so none of that text can contain it.
     """
-    packed = gzip.compress("\n".join(lines).encode("utf-8", "surrogatepass"), mtime=0)
+    packed = gzip.compress("\n".join(lines).encode("utf-8", "surrogatepass"), compresslevel=6, mtime=0)
     history = base64.b64encode(packed).decode()
     style = (ASSETS / "page.css").read_text(encoding="utf-8")
     nonce = _digest(json.dumps([history, title, verdicts]))

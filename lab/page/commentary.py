@@ -96,7 +96,7 @@ class Commentary:
 
     def __init__(self, names: Sequence[str]) -> None:
         self._world = World(names)
-        self._epochs = following(self._world)
+        self._last_epoch = following(self._world)
         self._causes = Causes(self._world)
         self._agreement = Agreement(0.0, 0, [])
         self._leader = ""
@@ -133,7 +133,7 @@ class Commentary:
     def _look(self) -> Iterator[Note]:
         """Yield a note for each change of the agreement, the leader or its name since the last call."""
         world = self._world
-        state = CurrentState(world, self._epochs().last, world.end)
+        state = CurrentState(world, self._last_epoch(), world.end)
         at = self._looked_at = round(world.end, 6)
         pools = _agreeing_pools(state)
         stale = list(islice((entries for pool in pools for entries in state.stale_entries(pool)), STALE_MAX))

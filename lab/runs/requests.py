@@ -6,6 +6,7 @@ seem to be fixed.
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from functools import cache, partial
 from textwrap import shorten
 from typing import Final, NamedTuple
 
@@ -37,11 +38,12 @@ def sent_requests(history: History) -> Iterator[Command]:
 
     The check `operations-succeed` judges the other failures, which include all refusals that a history has.
     """
+    world = cache(partial(World.of, history))
     for command in history.of(Command):
         request = command.operation
         if not isinstance(request, op.Request) or command.is_direct:
             continue
-        if not command.error or (command.is_excused and not _was_prevented(request, command, World.of(history))):
+        if not command.error or (command.is_excused and not _was_prevented(request, command, world())):
             yield command
 
 

@@ -9,13 +9,12 @@ A missing majority can be an excuse, but is never a trigger. New tags or version
 start that gave them to the member, however late they arrive.
 """
 
-from bisect import bisect_right
-from collections.abc import Iterable, Iterator
-from functools import cached_property
-from itertools import dropwhile, islice
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache, cached_property
 from math import inf
 from operator import attrgetter
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
@@ -33,6 +32,8 @@ SPREADING: Final = 4.0
 """How many seconds gossip may take to reach all members."""
 _EXPLAINING: Final = ALWAYS_EXCUSING | {ExcuseKind.DEGRADED_MEMBER, ExcuseKind.NOISE}
 _TIME: Final = attrgetter("at")
+_BEGAN: Final = attrgetter("began")
+T = TypeVar("T")
 
 
 class Trigger(NamedTuple):
@@ -41,6 +42,17 @@ class Trigger(NamedTuple):
     at: float
     about: op.Operation | str
     """The request, the fault, or the agent."""
+
+
+class _Separation(NamedTuple):
+    """The cause of an excuse, which has kept a member's messages from some observers, ended at time `at`."""
+
+    at: float
+    about: op.Operation | str
+    excuse: Excuse
+
+    def has_separated(self, seen: Seen) -> bool:
+        return seen.observer in self.excuse.origin and self.excuse.span.began <= seen.at + RESOLUTION
 
 
 class Causes:
@@ -52,6 +64,7 @@ class Causes:
     def __init__(self, world: World) -> None:
         self._world = world
         self._excuses = Excuses(world, Epochs(world, shortest=0.0))
+        self._separations: Callable[[str], list[_Separation]] = cache(self._find_separations)
 
     def of_view(self, seen: Seen) -> Trigger | None:
         """The trigger of a change in a member list. The world must have `keeps_past` set."""
@@ -73,13 +86,8 @@ class Causes:
         return _end_of(cause, at) or _start_of(cause)
 
     def of_event(self, event: EventDelivered) -> Trigger | None:
-        sent = (
-            trigger
-            for trigger in self._triggers
-            if isinstance(trigger.about, op.SendEvent)
-            and (trigger.about.name, trigger.about.payload) == (event.name, event.payload)
-        )
-        return _latest(sent, -inf, event.at) or self._of_forgery(event.at)
+        sent = _newest_first(self._events.get((event.name, event.payload), []), event.at + 2 * RESOLUTION)
+        return next(sent, None) or self._of_forgery(event.at)
 
     def of_value(self, at: float) -> Trigger | None:
         """The latest trigger that could have changed a value. The lab does not know what a program's values mean."""
@@ -93,13 +101,12 @@ class Causes:
     def _of_update(self, before: Seen, seen: Seen) -> Trigger | None:
         """Why an entry has new tags or versions: a `tag`, a `call`, or a start of the member."""
         world = self._world
-        started = [each for each in world.by_member.get(seen.subject, ()) if each.began <= seen.at]
         # look for the latest time at which the member has listed itself with the new or the old metadata
-        for process in reversed(started):
-            entries = [each for each in world.metadata.own_entries(process) if each.at <= seen.at]
-            if not entries:  # it has only just started
+        for process in _newest_first(world.by_member.get(seen.subject, []), seen.at, _BEGAN):
+            entries = world.metadata.own_entries(process)
+            if not entries or entries[0].at > seen.at:  # it has only just started
                 return Trigger(process.began, process.agent)
-            for own in reversed(entries):
+            for own in _newest_first(entries, seen.at):
                 if own.metadata == seen.metadata:
                     return Trigger(process.began, process.agent) if own is entries[0] else self._of_own_change(own)
                 if own.metadata == before.metadata:  # its own list is about to be polled
@@ -119,10 +126,12 @@ class Causes:
         """
         process = self._world.process_at(seen.observer, seen.at)
         since = -inf if process is None else process.began
-        changes = self._world.claims.changes(seen.observer, seen.subject)
-        newest_first = reversed(changes[: bisect_right(changes, seen.at, key=_TIME)])
+        newest_first = _newest_first(self._world.claims.changes(seen.observer, seen.subject), seen.at)
+        for state in newest_first:
+            if state is seen:
+                break
         states = []
-        for state in islice(dropwhile(lambda each: each is not seen, newest_first), 1, None):
+        for state in newest_first:
             if state.at < since or (state.at == since and state.status is Status.NONE):
                 break
             states.append(state)
@@ -167,28 +176,45 @@ class Causes:
         """
         cause = self._cause_of_accusation(before)
         since = max(before[0].at - SPREADING, cause.span.began + 2 * RESOLUTION if cause else -inf)
-        repairs = list(self._repairs(seen, with_joins=before[0].status is not Status.ALIVE))
-        return _latest(repairs, since, seen.at) or _end_of(cause, seen.at) or _start_of(cause)
+        repair = self._last_repair(seen, since, with_joins=before[0].status is not Status.ALIVE)
+        return repair or _end_of(cause, seen.at) or _start_of(cause)
 
     def _of_discovery(self, seen: Seen) -> Trigger | None:
-        triggers = list(self._repairs(seen, with_joins=True))
+        since = seen.at - 2 * self._world.aftermath
+        triggers = [self._last_repair(seen, since, with_joins=True)]
         if sender := self._world.process_at(seen.sender, seen.at):  # a new agent can connect two pools
             triggers.append(Trigger(sender.began, sender.agent))
-        return _latest(triggers, seen.at - 2 * self._world.aftermath, seen.at)
+        return _latest(filter(None, triggers), since, seen.at)
 
-    def _repairs(self, seen: Seen, *, with_joins: bool) -> Iterator[Trigger]:
-        """Yield everything that can have brought an observer and a member together."""
-        world = self._world
-        for process in (*world.by_member.get(seen.subject, ()), *world.by_agent[seen.observer]):
-            yield Trigger(process.began, process.agent)
-        for excuse in self._excuses.during(seen.subject, -inf, seen.at):
-            is_separation = (
-                excuse.kind in (ExcuseKind.SILENCE, ExcuseKind.MISSED_MESSAGES) and seen.observer in excuse.origin
-            )
-            if is_separation and (end := _end_of(excuse.cause, seen.at)):
-                yield end
-        if with_joins:
-            yield from self._joins
+    def _last_repair(self, seen: Seen, since: float, *, with_joins: bool) -> Trigger | None:
+        """The latest trigger since a time that can have brought an observer and a member together."""
+        world, until = self._world, seen.at + 2 * RESOLUTION
+        found = [
+            Trigger(process.began, process.agent)
+            for processes in (world.by_member.get(seen.subject, []), world.by_agent[seen.observer])
+            for process in _between(processes, since, until, _BEGAN)
+        ]
+        separations = _between(self._separations(seen.subject), since, seen.at + RESOLUTION)
+        found += [Trigger(each.at, each.about) for each in separations if each.has_separated(seen)]
+        return _latest([*found, *_between(self._joins, since, until)] if with_joins else found, since, seen.at)
+
+    def _find_separations(self, member: str) -> list[_Separation]:
+        excuses = self._excuses.during(member, -inf, inf)
+        found = (
+            _Separation(end.at, end.about, excuse)
+            for excuse in excuses
+            if excuse.kind in (ExcuseKind.SILENCE, ExcuseKind.MISSED_MESSAGES) and (end := _end_of(excuse.cause, inf))
+        )
+        return sorted(found, key=_TIME)
+
+    @cached_property
+    def _events(self) -> dict[tuple[str, str], list[Trigger]]:
+        """The requests that have sent an event, by its name and payload."""
+        sent: dict[tuple[str, str], list[Trigger]] = {}
+        for trigger in self._triggers:
+            if isinstance(trigger.about, op.SendEvent):
+                sent.setdefault((trigger.about.name, trigger.about.payload), []).append(trigger)
+        return sent
 
     @cached_property
     def _joins(self) -> list[Trigger]:
@@ -232,13 +258,15 @@ def _likeliest(excuses: Iterable[Excuse], at: float, involved: set[str]) -> Caus
 
     def distance(excuse: Excuse) -> tuple[float, int, bool, float]:
         about = excuse.cause.about
-        named = op.names_in(about) if isinstance(about, op.Fault) else []
-        is_elsewhere = excuse.kind is ExcuseKind.NOISE and bool(named) and involved.isdisjoint(named)
+        named = op.names_in(about) if excuse.kind is ExcuseKind.NOISE and isinstance(about, op.Fault) else []
+        is_elsewhere = bool(named) and involved.isdisjoint(named)
         over_at = excuse.span.ended + min(SPREADING, excuse.cause.span.seconds)
-        return max(0.0, at - over_at), excuse.kind.value, is_elsewhere, -excuse.span.ended
+        return max(0.0, at - over_at), excuse.kind, is_elsewhere, -excuse.span.ended
 
-    best = min((excuse for excuse in excuses if excuse.cause.about is not None), key=distance, default=None)
-    return None if best is None else best.cause
+    possible = [excuse for excuse in excuses if excuse.cause.about is not None]
+    if len(possible) < 2:
+        return possible[0].cause if possible else None
+    return min(possible, key=distance).cause
 
 
 def _start_of(cause: Cause | None) -> Trigger | None:
@@ -254,3 +282,13 @@ def _end_of(cause: Cause | None, now: float) -> Trigger | None:
 
 def _latest(triggers: Iterable[Trigger], since: float, until: float) -> Trigger | None:
     return max((each for each in triggers if since <= each.at <= until + 2 * RESOLUTION), key=_TIME, default=None)
+
+
+def _between(items: Sequence[T], since: float, until: float, time: Callable[[T], float] = _TIME) -> Sequence[T]:
+    """The part of a sorted list that lies in an interval."""
+    return items[bisect_left(items, since, key=time) : bisect_right(items, until, key=time)]
+
+
+def _newest_first(items: Sequence[T], until: float, time: Callable[[T], float] = _TIME) -> Iterator[T]:
+    """Walk backwards through a sorted list from a time on, without copying it."""
+    return map(items.__getitem__, reversed(range(bisect_right(items, until, key=time))))

@@ -31,7 +31,7 @@ class Claims:
         self.suspicions: dict[tuple[str, str], list[tuple[Span, Seen]]] = {}
         """Each unbroken suspicion and its first record, by observer and member."""
         self.open_suspicions: dict[tuple[str, str], Seen] = {}
-        """The first record of each suspicion that has not ended."""
+        """The first record of each suspicion that has not ended, oldest first."""
         self._keeps_past = keeps_past
         self._changes: dict[str, dict[str, list[Seen]]] = {}
         self._introductions: dict[str, Introduced] = {}
@@ -41,10 +41,10 @@ class Claims:
         self._snapshots: dict[str, View] = {}
         self._by_status: dict[str, dict[Status, frozenset[str]]] = {}
 
-    def add(self, seen: Seen) -> None:
-        changes = self._changes.setdefault(seen.observer, {})[seen.subject] = self.changes(
-            seen.observer, seen.subject
-        )
+    def add(self, seen: Seen) -> Seen | None:
+        """Apply a change, and return the entry's previous state, if it has had one."""
+        observer, subject = seen.observer, seen.subject
+        changes = self._changes.setdefault(observer, {})[subject] = self.changes(observer, subject)
         before = changes[-1] if changes else None
         if not self._keeps_past:
             changes.clear()
@@ -53,8 +53,13 @@ class Claims:
             if before is not None and before.suspected:
                 self._end_suspicion(seen)
             if seen.suspected:
-                self.suspicions.setdefault((seen.observer, seen.subject), []).append((Span(seen.at, inf), seen))
-                self.open_suspicions[seen.observer, seen.subject] = seen
+                self.suspicions.setdefault((observer, subject), []).append((Span(seen.at, inf), seen))
+                self.open_suspicions[observer, subject] = seen
+        if before is None or before.status is not seen.status:
+            self._change_status(seen)
+        return before
+
+    def _change_status(self, seen: Seen) -> None:
         self._drop_copies(seen.observer)
         current = self._current.get(seen.observer, {})
         if seen.status is Status.NONE:
@@ -113,7 +118,7 @@ class Claims:
         """The members that an observer now lists with this status."""
         known = self._by_status.setdefault(observer, {})
         if status not in known:
-            known[status] = frozenset(member for member, each in self.current(observer).items() if each is status)
+            known[status] = frozenset([member for member, each in self.current(observer).items() if each is status])
         return known[status]
 
     def suspects(self, observer: str) -> set[str]:
@@ -161,11 +166,13 @@ class Claims:
         If moot-1 lists moot-3 as failed at 15 s, its timeline from 10 s to 20 s is: alive from 10 s to 15 s, and
         failed from 15 s on.
         """
-        initial, *later = self.states(observer, member, span)
-        if not later:  # by far the most common case
-            return [(Span(span.began, inf), initial)]
-        marks = [span.began, *(seen.at for seen in later), inf]
-        return [(Span(*each), seen) for each, seen in zip(pairwise(marks), [initial, *later], strict=True)]
+        began, (current, *later) = span.began, self.states(observer, member, span)
+        timeline = []
+        for seen in later:
+            timeline.append((Span(began, seen.at), current))
+            began, current = seen.at, seen
+        timeline.append((Span(began, inf), current))
+        return timeline
 
     def first_time(self, observer: str, member: str, statuses: Collection[Status], span: Span) -> float:
         """The first time in an interval at which an entry has one of these statuses, or `inf`."""

@@ -31,7 +31,7 @@ from moot.lab.world.processes import Process, Span
 from moot.lab.world.world import World
 
 
-class ExcuseKind(enum.Enum):
+class ExcuseKind(enum.IntEnum):
     """The kinds of excuses, with the most direct first."""
 
     SILENCE = enum.auto()
@@ -91,6 +91,7 @@ class _Dispute(NamedTuple):
 _SUSPICION: Final = _Dispute(MessageKind.SUSPECT, MessageKind.ALIVE)
 _REMOVAL: Final = _Dispute(MessageKind.LEAVE_INTENT, MessageKind.JOIN_INTENT)
 
+_Removal: TypeAlias = op.ForceLeave | op.Prune
 _Reasons: TypeAlias = Mapping[Cause, frozenset[str]]
 """The causes of excuses during one epoch, each with the agents that it affects."""
 
@@ -107,13 +108,13 @@ class Excuses:
         self._about = cache(lambda member: _tree_of(self._causes(member)))
         self._about_all = cache(lambda: _tree_of(self._causes_about_all()))
 
-    def during(self, member: str, since: float, until: float) -> Iterator[Excuse]:
-        """Yield the excuses for accusing a member whose causes were in effect at some time of an interval.
+    def during(self, member: str, since: float, until: float) -> list[Excuse]:
+        """The excuses for accusing a member whose causes were in effect at some time of an interval.
 
         The most direct causes come first.
         """
-        for tree in self._about(member), self._about_all():
-            yield from (excuse for _, excuse in tree.overlapping(since, until + RESOLUTION))
+        trees = self._about(member), self._about_all()
+        return [excuse for tree in trees for _, excuse in tree.overlapping(since, until + RESOLUTION)]
 
     def explaining(self, accusation: Seen, excusing: Set[ExcuseKind], grace: float) -> Iterator[Excuse]:
         """Yield the observer's own excuses for an accusation, then those of the accusers that it can have heard.
@@ -125,12 +126,12 @@ class Excuses:
         The kinds in `excusing` always count. `REMOVAL` and `LOST_REFUTATION` also count if they fit the status.
         """
         observer, since = accusation.observer, accusation.at - grace
-        kinds = {*excusing, *self._kinds_for(accusation)}
-        excuses = [each for each in self.during(accusation.subject, since, accusation.at) if each.kind in kinds]
-        requests = [each for each in excuses if isinstance(each.cause.about, op.ForceLeave | op.Prune)]
+        nearby = self.during(accusation.subject, since, accusation.at)
+        excuses = [each for each in nearby if each.kind in excusing or each.kind in self._kinds_for(accusation)]
+        requests = [each for each in excuses if isinstance(each.cause.about, _Removal)]
         if requests and self._are_refuted(requests, accusation):
             excuses = [each for each in excuses if each not in requests]
-        yield from (excuse for excuse in excuses if observer in excuse.origin)
+        yield from [excuse for excuse in excuses if observer in excuse.origin]
         for excuse in excuses:
             if observer not in excuse.origin and self.has_heard(observer, excuse, accusation.at):
                 believed = Span(min(since, excuse.span.began), accusation.at)
@@ -306,7 +307,7 @@ class Excuses:
         others = epoch.links.cuts(agent).either_way & epoch.pool_of(agent) & epoch.agents_up
         return {self._fault(fault, epoch): agents for fault, agents in epoch.links.causes(agent, others).items()}
 
-    def _removal(self, member: str, request: op.ForceLeave | op.Prune, span: Span) -> Excuse:
+    def _removal(self, member: str, request: _Removal, span: Span) -> Excuse:
         """The excuse that a force-leave or a prune gives.
 
         It lasts until the sender lists the member as alive again, because until then it can pass the removal on.

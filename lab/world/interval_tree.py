@@ -7,6 +7,8 @@ from typing import Generic, TypeVar
 from moot.lab.world.processes import Span
 
 Item = TypeVar("Item")
+FEW = 16
+"""Looking at so many items is faster than a search."""
 
 
 class IntervalTree(Generic[Item]):
@@ -33,6 +35,8 @@ class IntervalTree(Generic[Item]):
 
     def overlapping(self, since: float, until: float) -> list[tuple[Span, Item]]:
         """The items whose spans overlap or touch an interval, in the order in which they were given."""
+        if len(self._items) <= FEW:
+            return [each for each in self._items if each[0].began <= until and since <= each[0].ended]
         positions = []
         subtrees = [(0, len(self._nodes))]
         while subtrees:

@@ -22,12 +22,12 @@ class MetadataChanges:
         self._own: dict[Process, list[Seen]] = {}
         self._updated_at: dict[tuple[str, str], float] = {}
 
-    def add(self, seen: Seen, before: Seen, observer: Process | None) -> None:
+    def add(self, seen: Seen, before: Seen | None, observer: Process | None) -> None:
         """Note that an entry has changed from `before` to `seen`, in the list of the process `observer`."""
         if seen.metadata is not None:
             if self._first.setdefault(seen.subject, seen.metadata) != seen.metadata:
                 self.varying.add(seen.subject)
-            if before.metadata not in (None, seen.metadata):
+            if before is not None and before.metadata not in (None, seen.metadata):
                 self._updated_at[seen.observer, seen.subject] = seen.at
         if observer is not None and observer.member == seen.subject:
             own = self._own.setdefault(observer, [])

@@ -6,7 +6,7 @@ For example, moot-3 sets a tag at 10 s, and its own list shows that at once. moo
 for moot-3 is stale for one second.
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from math import inf
 from operator import attrgetter
@@ -72,7 +72,8 @@ def differences(world: World, observer: str, member: str, span: Span) -> Iterato
     tag that keeps changing, but must not stand still.
     """
     entries = own_entries(world, member, span.began)
-    changes = (*world.claims.changes(observer, member), *entries)
+    first, last = (bisect_left(entries, at, key=attrgetter("at")) for at in span)
+    changes = (*world.claims.states(observer, member, span), *entries[first:last])
     current: Difference | None = None
     for at in sorted({span.began, *(seen.at for seen in changes if span.covers(seen.at))}):
         seen, own = world.claims.at(observer, member, at), _latest(entries, at)
@@ -93,7 +94,7 @@ def is_keeping_up(world: World, observer: str, member: str, now: float) -> bool:
     have changed since the last operation, which may have cut the observer off. A workload's requests do not count.
     """
     recently = now - world.aftermath
-    changes = own_entries(world, member, now)[1:][-FREQUENT_CHANGES:]
+    changes = own_entries(world, member, now)[-FREQUENT_CHANGES - 1 :][1:]
     if len(changes) < FREQUENT_CHANGES or changes[0].at <= max(recently, tags_polled_at(world)):
         return False
     operations = (command.at for command in reversed(world.commands) if not _may_be_workload(world, command))
@@ -128,10 +129,9 @@ def request_behind(world: World, own: Seen) -> Command | None:
     delay = polling_delay(world)
     found = [
         command
-        for command in world.commands
+        for command in world.commands_during(own.at - delay - RESOLUTION, own.at + RESOLUTION)
         if may_change_tags(command.operation)
         and (isinstance(command.operation, op.Custom) or own.observer in op.names_in(command.operation))
-        and command.began - RESOLUTION <= own.at <= command.at + delay + RESOLUTION
     ]
     unfinished = [command for command in found if own.at <= command.at + RESOLUTION]
     if not unfinished:  # a poll has shown the change late
