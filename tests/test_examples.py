@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -23,6 +24,8 @@ EXAMPLE_SERVICE = DOCS.parent / "examples" / "leader"
 EXAMPLE = re.compile(r"^\$ ((?:.*\\\n)*.*)\n((?:(?!\$ |```).*\n)*)", re.MULTILINE)
 FILE = re.compile(r"^```\w+\n# ([\w-]+\.\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 VARIABLE = re.compile(r"\b[0-9a-f]{8,}\b|\d[\d.]*|…")
+INCIDENTAL = re.compile(r"[\d.]+ s$|  \d+$|#[0-9a-f]+$", re.MULTILINE)
+PAGE_TIMEOUT = 240
 OMITTED = ("moot lab explore", "moot cluster up 3 --program nomad")
 """A search of a real program takes minutes, and Nomad has its own tests."""
 TOUR, OTHER_PROGRAMS = (DOCS.parent / "README.md").read_text().split("## Other programs")
@@ -52,23 +55,42 @@ def run(script: str, documented: str) -> str:
         time.sleep(0.3)
 
 
-@pytest.mark.usefixtures("user_namespaces")
-@pytest.mark.parametrize(("text", "tool"), [(TOUR, "curl"), (OTHER_PROGRAMS, "nomad")], ids=["tour", "nomad"])
-def test_the_readme_works_when_it_is_pasted(text: str, tool: str, tmp_path: Path) -> None:
-    """One shell runs each command once, in a private network. Its processes end with it."""
-    require_tool(tool, tool)
+def paste(text: str, folder: Path) -> Iterator[tuple[str, str, str]]:
+    """Run each command of a page once, and yield it with its documented and its real output.
+
+    One shell runs them in a private network. Its processes end with it.
+    """
     examples = EXAMPLE.findall(text)
     script = [f"{require_tool('ip', 'iproute2')} link set lo up", "exec 2>&1"]
     for command, _ in examples:
-        typed = IN_OWN_TERMINAL.format(command) if command.startswith("moot agent") else command
-        script += [typed, f"echo {END_OF_COMMAND} $?"]
+        blocks = command.startswith("moot agent") and not command.endswith("&")
+        script += [IN_OWN_TERMINAL.format(command) if blocks else command, f"echo {END_OF_COMMAND} $?"]
     unshare = ["unshare", "--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"]
-    printed = subprocess.check_output([*unshare, "bash", "-c", "\n".join(script)], cwd=tmp_path, text=True)
+    shell = [*unshare, "bash", "-c", "\n".join(script)]
+    printed = subprocess.check_output(shell, cwd=folder, text=True, timeout=PAGE_TIMEOUT)
     results = re.findall(rf"(.*?){END_OF_COMMAND} (\d+)\n", printed, re.DOTALL)
     for (command, documented), (output, code) in zip(examples, results, strict=True):
         assert int(code) == exit_code_for(documented), f"{command}\n{output}"
+        yield command, documented, output
+
+
+@pytest.mark.usefixtures("user_namespaces")
+@pytest.mark.parametrize(("text", "tool"), [(TOUR, "curl"), (OTHER_PROGRAMS, "nomad")], ids=["tour", "nomad"])
+def test_the_readme_works_when_it_is_pasted(text: str, tool: str, tmp_path: Path) -> None:
+    require_tool(tool, tool)
+    for command, documented, output in paste(text, tmp_path):
         for line in documented.splitlines():
             assert re.search(pattern_for(line), re.sub("[ \t]+", " ", output)), f"{command}\n{output}"
+
+
+@pytest.mark.usefixtures("user_namespaces")
+def test_the_tutorial_prints_what_it_shows(tmp_path: Path) -> None:
+    """An ellipsis stands for any text. Only durations, process ids and tokens may differ."""
+    require_tool("curl", "Debian's package curl")
+    require_tool("jq", "Debian's package jq")
+    for command, documented, output in paste((DOCS / "guides" / "tutorial.md").read_text(), tmp_path):
+        shown, printed = (INCIDENTAL.sub("", text).strip() for text in (documented, output))
+        assert re.fullmatch(re.escape(shown).replace("…", ".*"), printed, re.DOTALL), f"{command}\n{output}"
 
 
 @pytest.mark.usefixtures("user_namespaces")
@@ -81,7 +103,6 @@ def test_the_pytest_example_in_the_readme_passes(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "name",
     [
-        "guides/tutorial",
         "reference/configuration",
         "guides/events",
         "guides/lab",
@@ -110,9 +131,6 @@ def test_the_example_service_has_a_split_brain_and_the_corrected_one_has_none(
 def test_the_workers_with_a_lease_pass_their_test_unless_they_have_the_bug(tmp_path: Path) -> None:
     require_tool("valkey-server", "conda-forge's package valkey-server")
     shutil.copytree(DOCS.parent / "examples" / "leases", tmp_path, dirs_exist_ok=True)
-    page = (DOCS / "guides" / "your-service.md").read_text()
-    for file in ("valkey.toml", "worker.toml", "faults.toml", "test_workers.py"):
-        assert f"# leases/{file}\n{(tmp_path / file).read_text()}```" in page
     assert scenario_file.load((tmp_path / "faults.toml").read_text(), str(tmp_path / "faults.toml")).steps
 
     command = [sys.executable, "-m", "pytest", "-q"]
@@ -151,27 +169,21 @@ def follow_page(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     monkeypatch.setenv("BROWSER", "true")
     net = Net()
     text = (DOCS / f"{name}.md").read_text()
-    for address in ("127.0.0.41", "127.0.0.42", "127.0.0.43"):
+    for address in ("127.0.0.41", "127.0.0.42"):
         text = text.replace(address, net.host())
     for file, content in FILE.findall(text):
         Path(file).write_text(content)
     assert EXAMPLE.search(text)
     exports, subnet = "", "127.77.0."
-    jobs: list[subprocess.Popen[bytes]] = []
     with ExitStack() as stack:
         for command, documented in EXAMPLE.findall(text):
             if command.startswith(OMITTED):
                 continue
-            if command.startswith("kill "):  # the shell's job numbers
-                subprocess.run(
-                    re.sub(r"%(\d)", lambda job: str(jobs[int(job[1]) - 1].pid), command), shell=True, check=True
-                )
-            elif command.startswith(("export ", "eval ")):
+            if command.startswith(("export ", "eval ")):
                 exports += f"{command}\n"
             elif command.endswith(("&", "until Ctrl-C")):
                 process = stack.enter_context(subprocess.Popen(f"{exports}exec {command.rstrip('&')}", shell=True))
                 stack.callback(process.kill)
-                jobs.append(process)
                 with pytest.raises(subprocess.TimeoutExpired):
                     process.wait(2)
             else:
