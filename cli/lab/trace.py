@@ -254,7 +254,7 @@ def _events(records: Iterable[Record]) -> Iterator[Event]:
                 before = describe(world.claims.at(observer, subject, inf))
                 if describe(record) != before:
                     yield Event(at, observer, f"{subject} {before} → {describe(record)}")
-            case Value(at, agent, name, text=value):
+            case Value(at, agent, name, text=value) if not world.is_derived(record):
                 yield Event(
                     at, agent, f"{name} cannot be read" if value is None else f'{name} = "{abbreviated(value)}"'
                 )

@@ -113,6 +113,8 @@ class Commentary:
         for _, together in groupby(records, key=lambda record: record.at // MOMENT):
             is_news = False
             for record in together:
+                if isinstance(record, Value) and self._world.is_derived(record):
+                    continue
                 before = self._world.revision
                 self._world.apply(record)
                 if self._world.revision != before:

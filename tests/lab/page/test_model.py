@@ -9,15 +9,17 @@ import pytest
 from msgspec.structs import replace
 
 from moot.lab.checks.verdicts import describe
-from moot.lab.history.history import History
+from moot.lab.history.history import History, load
 from moot.lab.history.records import FaultBegan, FaultEnded
 from moot.lab.language.operations import Fault, Links, Loss
 from moot.lab.language.syntax import format_operation
 from moot.lab.language.views import observers_by_view
 from moot.lab.page.bundle import one_file
+from moot.lab.page.commentary import notes_on
 from moot.lab.runs import library, simulated
 from moot.lab.world.world import World
-from tests.lab.page.pages import recorded
+from moot.testing import SimulatedCluster
+from tests.lab.page.pages import recorded, until
 from tests.support.chromium import Chromium
 from tests.support.runs import life, saw
 
@@ -139,3 +141,14 @@ async def test_an_operation_has_numbers_only_if_the_names_end_in_them(browser: C
         run = History(names=names, records=[life(0, name, "started") for name in names])
         async with recorded(browser, tmp_path, run=run):
             assert await browser.run(read) == operations
+
+
+async def test_the_leader_of_moots_agents_takes_no_room(browser, tmp_path):
+    with SimulatedCluster(3, pool="nomad") as cluster:
+        cluster.until("leader")
+        lines = list(cluster.history().dump())
+    assert any('"name":"leader"' in line for line in lines)
+    (tmp_path / "page.html").write_text(one_file([*lines, *notes_on(load(lines))]))
+    await browser.open((tmp_path / "page.html").as_uri())
+    await until(browser, "window.page?.model?.records.length")
+    assert await browser.run("return [page.model.values.byName.size, page.model.leaders.length]") == [0, 0]

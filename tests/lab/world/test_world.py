@@ -5,10 +5,10 @@ import pytest
 from moot.lab.history.history import load
 from moot.lab.history.records import Life, LifeEvent, Record, Seen, Waited
 from moot.lab.language.views import Status
-from moot.lab.runs import library
+from moot.lab.runs import library, scenario_file, simulated
 from moot.lab.runs.simulated import run, run_on
 from moot.lab.session.simulated import SimulatedSession
-from moot.lab.world.epochs import Epochs
+from moot.lab.world.epochs import Epochs, following
 from moot.lab.world.world import World
 from tests.support.runs import crash, fault, history, life, pause, prune, saw, started
 from tests.support.simulated import do, scenario_of, wait
@@ -80,3 +80,19 @@ def test_a_long_series_of_replaced_servers_keeps_its_majority() -> None:
         records += [life(10 * number + 5, f"s{number - 3}", "left")]
     world = World.of(history(records, names=["s0", "s1", "s2"], end=5000))
     assert Epochs(world).last.electorate_of("s399").size == 3
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_the_last_epoch_of_a_growing_world_is_that_of_the_whole_run(seed):
+    blips = ", ".join(['{after = "100ms", do = "pause 2", for = "700ms", allow_failure = true}'] * 30)
+    faults = '{random = ["kill", "pause", "partition", "loss", "tag"], for = "60s", every = "2s"}'
+    run = simulated.run(scenario_file.load(f'name = "s"\nstep = [{faults}, {blips}, {faults}]'), seed).history
+    world = World(run.names)
+    last_epoch = following(world)
+    for record in run.records:
+        revision = world.revision
+        world.apply(record)
+        if world.revision != revision:
+            recent, whole = last_epoch(), Epochs(world).last
+            assert (recent.began, recent.awake, recent.faults) == (whole.began, whole.awake, whole.faults)
+            assert bool(recent.flapping) == bool(whole.flapping)
