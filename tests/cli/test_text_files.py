@@ -68,3 +68,10 @@ def test_a_huge_history_is_refused_before_it_is_read():
 @pytest.mark.parametrize("kind", ["scenario", "agent"])
 def test_a_key_with_many_parts_is_refused(kind, part):
     assert "more than 32 parts" in result_of(kind, "a.toml", f"{part * 1000}a = 1".encode())[1]
+
+
+@pytest.mark.parametrize(
+    "form", ["# {}", 'description = "{}"', "description = '''\n{}'''", 'description = """\n{}"""']
+)
+def test_dots_outside_a_key_have_no_limit(form):
+    assert result_of("scenario", "a.toml", f"{form.format('a.' * 1000)}\n{SCENARIO}".encode())[0] == 0
