@@ -184,4 +184,5 @@ def test_the_shell_prints_an_exact_undo_and_says_what_was_active(mixed: Cluster)
     assert missed.returncode == 0
     assert missed.stderr.startswith("warning: this ended nothing")
     assert "`slow moot-1 off`" in missed.stderr
+    assert moot("chaos", "cut", "1", "and", "cut", "9").stdout.endswith("undo: moot chaos heal cut 1\n")
     do(mixed, "clear")

@@ -119,12 +119,18 @@ def test_a_step_with_at_does_not_release_the_steps_after_it() -> None:
         ('{do = "cut 3"}, {until = "3 failed"}, {do = "heal loss"}', "heal loss", "cut moot-3"),
         ('{do = "pause 3"}, {until = "3 failed"}, {do = "heal"}, {until = "agreed"}', "heal", "pause moot-3"),
         ('{do = "pause 3"}, {until = "3 failed"}, {do = "resume 2"}', "resume moot-2", "pause moot-3"),
+        ('{do = "cut 3"}, {until = "3 failed"}, {do = "resume 3"}', "resume moot-3", "cut moot-3"),
+        (
+            '{do = "pause 3"}, {after = 9, do = "resume 2"}, {after = 9, do = "clear"}',
+            "resume moot-2",
+            "pause moot-3",
+        ),
     ],
 )
 def test_a_repair_that_misses_makes_a_run_inconclusive(steps: str, repair: str, fault: str) -> None:
     result = play(steps)
     assert result.outcome is RunOutcome.INCONCLUSIVE
-    assert complaint(result).startswith(f"`{repair}` ended nothing, and `{fault}` never ended")
+    assert complaint(result).startswith(f"`{repair}` ended nothing, and `{fault}` went on")
     assert complaint(judge(result.scenario, load(result.history.dump()), checks_of_recipes)) == complaint(result)
 
 
@@ -135,6 +141,7 @@ def test_a_repair_that_misses_makes_a_run_inconclusive(steps: str, repair: str, 
         ('{do = "slow 2 5ms"}, {do = "pause 3", for = 20}, {after = 1, do = "resume 3"}', True),
         ('{do = "pause 3"}, {until = "3 failed"}, {do = ["heal", "slow all off"]}', True),
         ('{do = "pause 3"}, {until = "3 failed"}, {do = ["heal", "resume 3"]}, {until = "agreed"}', False),
+        ('{do = "pause 3"}, {until = "3 failed"}, {do = ["resume 2", "clear"]}, {until = "agreed"}', False),
         ('{do = "delay 5ms"}, {after = 5, do = "heal partition"}, {until = "agreed"}', True),
         ('{do = "slow 3 5ms"}, {after = 5, do = "slow 2 off", allow_failure = true}', True),
     ],
