@@ -41,7 +41,7 @@ def test_the_examples_of_the_page_run_unchanged(tmp_path: Path) -> None:
         job["steps"][-1]["run"], shell=True, cwd=tmp_path, capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stdout
-    assert "6 passed" in done.stdout  # the anyio test runs on both trio and asyncio
+    assert "7 passed" in done.stdout  # the anyio test runs on both trio and asyncio
 
 
 def test_the_plugin_is_found_and_costs_nothing_until_it_is_used() -> None:
