@@ -43,8 +43,8 @@ def with_undo(
         return replace(result, undo=text([result.operation]), repair=text([inverse]))
     if is_repair(result.operation) and not steps:
         lasting = [change for change in active if not isinstance(change, op.Kill)]
-        repairs = sorted(filter(None, map(op.inverse, lasting)), key=lambda each: each.verb != given.verb)
-        if repairs:
+        if repairs := [each for each in map(op.inverse, lasting) if each]:
+            repairs.sort(key=lambda each: each.verb != given.verb)
             warning = f"this ended nothing. Use `clear` to end all faults, or: {listed(repairs)}"
             return replace(result, warnings=[warning])
     return result
