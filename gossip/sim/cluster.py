@@ -1,15 +1,14 @@
 """VirtualPool: members that run the real engine in virtual time. The seed determines all events."""
 
 import enum
-import gc
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from random import Random
 from typing import Final, TypeAlias, TypeVar
 
 from msgspec import Struct
 
+from moot.common.garbage import without_gc
 from moot.gossip.address import Address
 from moot.gossip.build import CoreSettings, build_core
 from moot.gossip.config import LAN, SerfConfig, SwimConfig, WireConfig
@@ -54,18 +53,6 @@ class Exited(Struct, frozen=True):
 
 
 SimEvent: TypeAlias = Event | Exited
-
-
-@contextmanager
-def _without_gc() -> Iterator[None]:
-    """A simulation leaves hardly any cyclic garbage, and the collector would take a third of its time."""
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if was_enabled:
-            gc.enable()
 
 
 class VirtualPool:
@@ -163,7 +150,7 @@ class VirtualPool:
 
     def boot_converged(self) -> None:
         """Start all members with complete member lists and validated addresses, and clear the history."""
-        with _without_gc():
+        with without_gc():
             for name in self.names:
                 self.start(name)
             self.introduce(self.names)
@@ -347,7 +334,7 @@ class VirtualPool:
                 if clocks.get(name) != self._clocks.get(name):
                     host.on_clock_change()
             self._clocks = dict(clocks)
-        with _without_gc():
+        with without_gc():
             self.queue.run_until(self.now + seconds)
 
     def run_until(self, condition: Callable[[], bool], timeout: float, *, step: float = 0.1) -> float:
