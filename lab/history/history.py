@@ -20,7 +20,7 @@ from functools import cache
 from hashlib import blake2b
 from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 
-from msgspec import Meta, Struct, ValidationError, to_builtins
+from msgspec import DecodeError, Meta, Struct, ValidationError, to_builtins
 from msgspec.structs import force_setattr
 
 from moot.common.decoding import convert, json_decoder
@@ -178,7 +178,7 @@ def decode_record(line: str | bytes) -> Record:
     """Parse one line into a record. Raises ConfigError."""
     try:
         return _decode_plain(line)
-    except (ValueError, RecursionError):  # also for the few lines with a `display`, or with lone surrogates
+    except (DecodeError, ValueError, RecursionError):  # also for the few lines with a `display` or lone surrogates
         fields = _object(line)
     fields.pop("display", None)
     try:
