@@ -91,6 +91,8 @@ def test_a_stopped_cluster_keeps_all_its_fields(kept):
 @pytest.mark.live
 def test_a_stopped_cluster_starts(kept):
     change(kept / "stopped.json", working_directory=str(kept))
+    for file in [*kept.glob("*.json"), *kept.glob("*.snapshot")]:  # other tests take the first addresses
+        file.write_text(file.read_text().replace("127.77.0.", "127.78.240."))
     try:
         started = moot("cluster", "start", "--name", "kept")
         assert started.returncode == 0, started.stderr

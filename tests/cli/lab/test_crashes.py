@@ -214,7 +214,7 @@ def test_a_cluster_of_another_version_is_an_error_and_keeps_its_history(
     file = cluster.folder / HISTORY
     file.write_text(file.read_text().replace('"capabilities"', '"coverage"'))
     saved = moot("cluster", "save", str(tmp_path / "run.jsonl"))
-    assert "If another version of moot wrote it, use that version" in saved.stderr
+    assert "history.jsonl: Object contains unknown field `coverage`" in saved.stderr
 
 
 @pytest.mark.usefixtures("user_namespaces")
