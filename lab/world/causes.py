@@ -64,6 +64,8 @@ class Causes:
     def __init__(self, world: World) -> None:
         self._world = world
         self._excuses = Excuses(world, Epochs(world, shortest=0.0))
+        self._accusations: dict[int, Cause | None] = {}
+        """The causes found so far, by the `id` of a record that the world keeps. A return needs them again."""
         self._separations: Callable[[str], list[_Separation]] = cache(self._find_separations)
 
     def of_view(self, seen: Seen) -> Trigger | None:
@@ -76,7 +78,8 @@ class Causes:
         if before and _is_update(before[0], seen):
             return self._of_update(before[0], seen)
         if _is_accusation(seen):
-            return _start_of(self._cause_of_accusation([seen, *before]))
+            cause = self._accusations[id(seen)] = self._cause_of_accusation([seen, *before])
+            return _start_of(cause)
         return self._of_return(seen, before) if before else self._of_discovery(seen)
 
     def of_refutation(self, refuted: Refuted) -> Trigger | None:
@@ -174,7 +177,7 @@ class Causes:
 
         If none of these has happened, the member has refuted the accusation, so both have the same trigger.
         """
-        cause = self._cause_of_accusation(before)
+        cause = self._accusations.pop(id(before[0]), None) or self._cause_of_accusation(before)
         since = max(before[0].at - SPREADING, cause.span.began + 2 * RESOLUTION if cause else -inf)
         repair = self._last_repair(seen, since, with_joins=before[0].status is not Status.ALIVE)
         return repair or _end_of(cause, seen.at) or _start_of(cause)

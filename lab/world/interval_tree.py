@@ -7,7 +7,7 @@ from typing import Generic, TypeVar
 from moot.lab.world.processes import Span
 
 Item = TypeVar("Item")
-FEW = 16
+FEW = 64
 """Looking at so many items is faster than a search."""
 
 

@@ -1,6 +1,7 @@
 """An interval tree finds the same items as a scan does."""
 
 from math import inf
+from unittest.mock import patch
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -16,3 +17,5 @@ SPANS = st.tuples(TIMES, TIMES).map(lambda times: Span(min(times), max(times)))
 def test_a_query_returns_the_overlapping_items_in_their_order(spans: list[Span], query: Span) -> None:
     items = [(span, number) for number, span in enumerate(spans)]
     assert IntervalTree(items).overlapping(*query) == [item for item in items if item[0].overlaps(*query)]
+    with patch("moot.lab.world.interval_tree.FEW", 0):  # the search itself
+        assert IntervalTree(items).overlapping(*query) == [item for item in items if item[0].overlaps(*query)]
