@@ -14,6 +14,7 @@ from tests.lab.page.pages import ERROR_EVENTS, button, click, shows, text, until
 from tests.lab.page.test_live import position
 from tests.support.agents import run_cluster
 from tests.support.chromium import Chromium
+from tests.support.stopping import low_networks_taken
 
 pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
 SHIFT = 8
@@ -100,7 +101,9 @@ async def test_errors_appear_and_the_page_is_live_only_while_the_cluster_respond
 
 
 async def test_a_member_that_stays_down_after_a_stop_can_be_started_from_a_mixed_selection(browser: Chromium) -> None:
-    for command in ("cluster up 3 --detach", "chaos kill 3", "cluster stop", "cluster start"):
+    with low_networks_taken(90):  # no other test takes its addresses during the stop
+        assert moot("cluster", "up", "3", "--detach").returncode == 0
+    for command in ("chaos kill 3", "cluster stop", "cluster start"):
         assert moot(*command.split()).returncode == 0
     cluster = find(None)
     try:
