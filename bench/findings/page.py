@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
 from bench.findings.plan import Job
+from bench.findings.reports import TITLES
 from bench.findings.runner import summary_of
 from bench.findings.symptoms import FINDINGS, SYMPTOMS, Finding, Symptom
 from moot.lab.checks.results import Result, RunOutcome
@@ -126,22 +127,17 @@ def _section(finding: Finding, sightings: Sequence[Sighting]) -> str:
             finding.case,
             *needs_checkout,
             f"```sh\nmoot {' '.join(quickest.arguments)}\n```",
-            _table(["symptom", "scenario", "program", "runs", "similar symptom"], rows),
+            _table(["symptom", "scenario", "program", "runs", "similar report"], rows),
         ]
     )
 
 
 def _published(symptom: Symptom, cell: Cell) -> str:
     return ", ".join(
-        _issue_link(problem.link)
+        f"[{TITLES[problem.link]}]({problem.link})"
         for problem in look_up(cell.job.program.name).published_problems
         if (problem.scenario, problem.check) == (symptom.scenario, symptom.check)
     )
-
-
-def _issue_link(url: str) -> str:
-    owner, repository, _, number = url.split("/")[-4:]
-    return f"[{owner}/{repository}#{number}]({url})"
 
 
 def _violations(cell: Cell) -> list[str]:

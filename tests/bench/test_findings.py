@@ -10,6 +10,7 @@ import pytest
 from bench.findings import runner
 from bench.findings.page import Cell, load_cell, render
 from bench.findings.plan import EXAMPLES, PROGRAMS, ROOT, SCENARIOS, Job, plan
+from bench.findings.reports import TITLES
 from bench.findings.symptoms import SYMPTOMS
 from moot.lab.checks.results import Result
 from moot.lab.checks.selection import IMPLICIT_CHECKS
@@ -19,6 +20,7 @@ from moot.lab.history.records import Ended, Life, LifeEvent, Record, Seen
 from moot.lab.language.goals import Agreed
 from moot.lab.language.scenario import Expect, Wait
 from moot.lab.language.views import Status
+from moot.lab.programs.catalog import look_up
 from moot.lab.runs import library
 
 PROGRAM = {program.name: program for program in PROGRAMS}
@@ -111,8 +113,14 @@ def test_a_finding_has_its_command_and_the_number_of_runs_that_show_its_symptom(
     page = page_of("consul", Status.LEAVING, Status.FAILED, Status.ALIVE)
     assert "| [A healthy member can stay leaving](#a-healthy-member-can-stay-leaving) | Consul 1.2.3 |" in page
     assert "\nmoot lab run servers-return --program consul\n" in page
-    assert "| Consul 1.2.3 | 1 of 3 | [hashicorp/consul#13379](" in page
+    assert "| Consul 1.2.3 | 1 of 3 | [Consul server got stuck in " in page
+    assert "after maintenance](https://github.com/hashicorp/consul/issues/13379) |" in page
     assert "| **2 failed**, 1 passed |" in page
+
+
+def test_each_report_of_a_program_has_a_title() -> None:
+    programs = [look_up(program.name) for program in (*PROGRAMS, *EXAMPLES.values())]
+    assert {problem.link for program in programs for problem in program.published_problems} == set(TITLES)
 
 
 def test_an_issue_is_not_linked_for_another_program() -> None:
