@@ -8,6 +8,7 @@ from moot.lab.language.views import Status
 from moot.lab.runs import library, scenario_file, simulated
 from moot.lab.runs.simulated import run, run_on
 from moot.lab.session.simulated import SimulatedSession
+from moot.lab.world import epochs
 from moot.lab.world.epochs import Epochs, following
 from moot.lab.world.world import World
 from tests.support.runs import crash, fault, history, life, pause, prune, saw, started
@@ -82,17 +83,47 @@ def test_a_long_series_of_replaced_servers_keeps_its_majority() -> None:
     assert Epochs(world).last.electorate_of("s399").size == 3
 
 
-@pytest.mark.parametrize("seed", range(3))
-def test_the_last_epoch_of_a_growing_world_is_that_of_the_whole_run(seed):
+@pytest.mark.parametrize(("seed", "every"), [(0, 1), (1, 1), (2, 1), (0, 15), (1, 15)])
+def test_the_last_epoch_of_a_growing_world_is_that_of_the_whole_run(seed, every):
     blips = ", ".join(['{after = "100ms", do = "pause 2", for = "700ms", allow_failure = true}'] * 30)
     faults = '{random = ["kill", "pause", "partition", "loss", "tag"], for = "60s", every = "2s"}'
     run = simulated.run(scenario_file.load(f'name = "s"\nstep = [{faults}, {blips}, {faults}]'), seed).history
     world = World(run.names)
     last_epoch = following(world)
-    for record in run.records:
-        revision = world.revision
+    revision = world.revision
+    for number, record in enumerate(run.records):
         world.apply(record)
-        if world.revision != revision:
+        if number % every == 0 and world.revision != revision:
+            revision = world.revision
             recent, whole = last_epoch(), Epochs(world).last
             assert (recent.began, recent.awake, recent.faults) == (whole.began, whole.awake, whole.faults)
             assert bool(recent.flapping) == bool(whole.flapping)
+
+
+def followed(records):
+    """The last epoch after each record."""
+    world = World(["a", "b", "c"])
+    last_epoch = following(world)
+    for record in records:
+        world.apply(record)
+        yield last_epoch()
+
+
+def test_following_reads_no_more_facts_after_many_blips(monkeypatch):
+    read = []
+    of = epochs._Facts.of
+    monkeypatch.setattr(epochs._Facts, "of", lambda *arguments: read.append(of(*arguments)) or read[-1])
+    *_, last = followed(history(crash(5, "b"), *(pause(at, at + 0.1, "c") for at in range(10, 200)), end=200).records)
+    assert (last.began, last.awake) == (5, {"a", "c"})
+    assert max(len(facts.pauses) for facts in read) < 12
+
+
+def test_following_sees_a_series_of_blips_whose_start_is_long_ago():
+    blips = [pause(at, at + 0.8, "c") for at in (10, 11)]
+    *_, last = followed([*history(*blips, pause(15.5, 15.6, "a"), pause(15.7, 15.75, "b"), end=16).records])
+    assert last.began == 11.8
+
+
+def test_following_sees_an_exit_that_is_reported_long_after_its_signal():
+    *_, last = followed([*history(pause(50, 50.1, "c"), end=51).records, crash(20, "b")])
+    assert (last.began, last.awake) == (20, {"a", "c"})
