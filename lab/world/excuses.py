@@ -305,7 +305,9 @@ class Excuses:
             return {}
         agent = process.agent
         others = epoch.links.cuts(agent).either_way & epoch.pool_of(agent) & epoch.agents_up
-        return {self._fault(fault, epoch): agents for fault, agents in epoch.links.causes(agent, others).items()}
+        refusing = others & epoch.rejected_links.cuts(agent).either_way  # an older cut would excuse no quick verdict
+        causes = epoch.links.causes(agent, others) | epoch.rejected_links.causes(agent, refusing)
+        return {self._fault(fault, epoch): agents for fault, agents in causes.items()}
 
     def _removal(self, member: str, request: _Removal, span: Span) -> Excuse:
         """The excuse that a force-leave or a prune gives.

@@ -9,6 +9,7 @@ from moot.lab.checks.results import Result, RunOutcome
 from moot.lab.history.history import History
 from moot.lab.language.scenario import Expect
 from moot.lab.runs.headlines import headline_of
+from moot.lab.runs.scenario_file import load
 from moot.lab.runs.simulated import run
 from tests.support.runs import crash, history, outcome, pause, saw
 from tests.support.simulated import do, scenario_of
@@ -55,13 +56,36 @@ def test_the_history_of_a_scenario_needs_its_last_record() -> None:
     assert judged(replace(cut, scenario="")).error == ""  # as saved from a cluster
 
 
+@pytest.mark.parametrize("fault", ["pause 3", "cut 3", "partition 1,2"])
 @pytest.mark.parametrize(("timeout", "expected"), [(None, RunOutcome.PASSED), (0.0, RunOutcome.FAILED)])
-def test_a_pause_does_not_excuse_a_failure_without_time_for_a_refutation(
-    monkeypatch: pytest.MonkeyPatch, timeout: float | None, expected: RunOutcome
+def test_silence_does_not_excuse_a_failure_without_time_for_a_refutation(
+    monkeypatch: pytest.MonkeyPatch, fault: str, timeout: float | None, expected: RunOutcome
 ) -> None:
     if timeout is not None:
         monkeypatch.setattr(member_state, "suspicion_timeout", lambda *_: timeout)
-    assert run(scenario_of(do("pause 3", lasts=2.5), size=5, settle=5.0), 1).outcome is expected
+    assert run(scenario_of(do(fault, lasts=2.5), size=5, settle=5.0), 1).outcome is expected
+
+
+@pytest.mark.parametrize("fault", ["cut all>3", "loss 100% all>3"])
+def test_a_reject_excuses_a_quick_failure_behind_an_older_cut(fault: str) -> None:
+    steps = do(fault), do("reject all>3", after=0.1, lasts=20.0), do("heal")
+    assert run(scenario_of(*steps, size=5), 1).outcome is RunOutcome.PASSED
+
+
+def test_a_member_that_is_listed_again_while_it_is_suspected_had_time_to_refute() -> None:
+    lossy = load('name = "s"\nstep = [{ do = "loss 90% 4", for = "60s" }, { until = "agreed" }]')
+    assert run(lossy, 12).outcome is RunOutcome.PASSED
+
+
+@pytest.mark.parametrize(("timeout", "expected"), [(None, "passed"), (1e6, "failed")])
+def test_the_time_to_notice_a_partition_starts_again_after_a_loss_of_udp(
+    monkeypatch: pytest.MonkeyPatch, timeout: float | None, expected: str
+) -> None:
+    if timeout is not None:
+        monkeypatch.setattr(member_state, "suspicion_timeout", lambda *_: timeout)
+    steps = replace(do("partition 4,5", lasts=90.0), background=True), do("cut 1 udp", after=5.0, lasts=2.0)
+    verdicts = {expect.check: verdict for expect, verdict in run(scenario_of(*steps, size=5), 1).verdicts}
+    assert verdicts["detection"].outcome == expected
 
 
 @pytest.mark.parametrize(("size", "expected"), [(3, "failed"), (70, "passed")])
