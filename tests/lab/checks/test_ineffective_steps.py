@@ -57,6 +57,8 @@ def test_a_run_that_tested_nothing_is_inconclusive(steps: str, expected: str) ->
         '{do = "partition 3"}, {until = "pools 2"}, {do = "kill 3"}, {until = "agreed"}',  # not met before
         '{do = "delay 1ms"}, {do = "delay 0ms", after = 5}, {until = "agreed"}',
         '{do = ["pause 3", "kill 3"]}',
+        '{do = "add"}, {do = "kill 3"}, {until = "4 alive"}',  # about another member
+        '{do = "restart 2"}, {do = "pause 3"}, {until = "2 alive"}',
         '{do = "partition 3"}',  # the run goes on
         '{do = "delay 1ms"}, {do = "delay 2ms", after = 5, for = 5}',  # the first returns at the very end
     ],
