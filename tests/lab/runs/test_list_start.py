@@ -9,7 +9,7 @@ from moot.lab.checks.judge import judge
 from moot.lab.history.history import History, load
 from moot.lab.history.records import Introduced, Seen
 from moot.lab.language.spec import JOINS_MAX, ClusterSpec, build_spec
-from moot.lab.runs import library, simulated
+from moot.lab.runs import library, scenario_file, simulated
 from moot.lab.runs.recipes import checks_of_recipes
 
 
@@ -64,3 +64,10 @@ def test_a_list_means_the_same_as_a_record_for_each_pair(name: str) -> None:
         judge(scenario, history, checks_of_recipes).verdicts == judge(scenario, expanded, checks_of_recipes).verdicts
     )
     assert [state.views for state in Run(history).states()] == [state.views for state in Run(expanded).states()]
+
+
+def test_the_first_state_has_the_members_even_if_a_step_follows_at_once() -> None:
+    history = simulated.run(
+        scenario_file.load('name = "s"\ncluster.start = "list"\nstep = [{do = "kill 3"}]'), 1
+    ).history
+    assert len(next(Run(history).states()).running) == 4
