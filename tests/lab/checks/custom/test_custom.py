@@ -1,15 +1,18 @@
 """Checkers that users write: the states of a run, and which commands may run the code."""
 
+import gc
 import json
 import sys
 from pathlib import Path
 
 import pytest
 
-from moot.lab import Outcome, Run, State, Verdict, checker, passed
+from moot.lab import Outcome, Run, State, Verdict, checker, failed, passed
+from moot.lab.checks.judge import judge
 from moot.lab.history.history import History, decode_record, encode_record
 from moot.lab.history.records import Value
 from moot.lab.history.values import Json
+from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.views import Status
 from moot.lab.page.recorded import find_histories
 from tests.cli.commands import moot
@@ -182,3 +185,13 @@ def test_workers_import_checkers(tmp_path: Path) -> None:
     out = tmp_path / "out"
     assert "too few" in moot("lab", "explore", scenario, "--seeds=2", "--jobs=2", f"--out={out}").stdout
     assert "size = 1\n" in (out / "all_run.toml").read_text()
+
+
+def test_the_garbage_collector_runs_during_a_check_of_ones_own() -> None:
+    @checker
+    def collects(run: Run) -> Verdict:
+        return passed("it runs") if gc.isenabled() else failed("it is off")
+
+    scenario = Scenario(name="s", expects=(Expect(check="own:collects"),))
+    result = judge(scenario, history(), lambda _: (), loaded={"own:collects": collects})
+    assert result.verdicts[0][1].summary == "it runs"
