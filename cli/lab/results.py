@@ -108,8 +108,8 @@ def _details(result: Result) -> Iterator[tuple[str, str | None, str]]:
             yield from (("", None, line) for line in evidence_lines(verdict, EVIDENCE_MAX))
     if line := not_waited_for(result):
         yield "note", "yellow", line
-    if result.unchecked_end and result.outcome is RunOutcome.PASSED:
-        yield "note", "yellow", result.unchecked_end
+    if result.outcome is RunOutcome.PASSED:
+        yield from (("note", "yellow", note) for note in (result.unchecked_end, result.lateness) if note)
     if not result.error and (digest := result.digest):
         yield "digest", None, digest
 

@@ -186,5 +186,7 @@ def _draw_steps(random: RandomFaults, rng: Random, predicted: PredictedState) ->
             undos.setdefault(interval + length, []).append(inverse)
         lasts = round(min(length * random.every, random.lasts - interval * random.every), TIME_DIGITS)
         after = round((interval - previous) * random.every, TIME_DIGITS)
-        yield Step(do=(operation,), after=after, lasts=lasts, background=True, allow_failure=True)
+        yield Step(
+            do=(operation,), after=after, lasts=lasts if inverse else None, background=True, allow_failure=True
+        )
         previous = interval

@@ -20,6 +20,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from functools import partial
+from itertools import takewhile
 from math import ceil, inf
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -30,7 +31,7 @@ from moot.common.errors import MootError
 from moot.lab.checks.results import FailFast, Result
 from moot.lab.checks.verdicts import Evidence
 from moot.lab.history.history import History
-from moot.lab.history.records import Command, Ended, Overload, Record, Waited
+from moot.lab.history.records import RESOLUTION, Command, Ended, Overload, Record, Waited
 from moot.lab.history.symptoms import Obstacle
 from moot.lab.interpreter.injections import Injection, Injections
 from moot.lab.interpreter.result import OperationResult
@@ -196,6 +197,17 @@ class Session(ABC):
     def wait_for_requests(self, within: float) -> None:
         """Let the cluster run until the requests in the background have ended, for at most `within` seconds."""
         self.wait_for(lambda: not self._is_busy(), within)
+
+    def wait_for_key_request(self, sent_at: float, within: float) -> None:
+        """Like `wait_for_requests`, but only for the key request that was sent at a time."""
+
+        def has_ended() -> bool:
+            later = takewhile(lambda command: command.at >= sent_at - RESOLUTION, reversed(self._commands()))
+            return any(
+                isinstance(each.operation, op.KeyRequest) and each.began >= sent_at - RESOLUTION for each in later
+            )
+
+        self.wait_for(lambda: not self._is_busy() or has_ended(), within)
 
     def finish(self, *, early: bool = False) -> None:
         """Wait until all timed undos have run, and all requests have ended. With `early`, the undos run at once."""
@@ -397,6 +409,10 @@ class Session(ABC):
     @abstractmethod
     def _is_busy(self) -> bool:
         """Whether any operation is still in progress."""
+
+    @abstractmethod
+    def _commands(self) -> Sequence[Command]:
+        """The operations that have ended, in that order."""
 
     @abstractmethod
     def _is_reached(self, goal: Goal, *, is_startup: bool) -> bool: ...

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from moot.common.errors import MootError
 from moot.gossip.faults.model import LinkFault
 from moot.lab.history.history import History
-from moot.lab.history.records import SAMPLE_INTERVAL, Record
+from moot.lab.history.records import SAMPLE_INTERVAL, Command, Record
 from moot.lab.history.symptoms import Obstacle
 from moot.lab.interpreter.result import OperationResult
 from moot.lab.language.errors import Aborted
@@ -129,6 +129,9 @@ class SimulatedSession(Session):
 
     def _is_busy(self) -> bool:
         return self._interpreter.is_busy
+
+    def _commands(self) -> Sequence[Command]:
+        return self._interpreter.world.commands
 
     def _is_reached(self, goal: Goal, *, is_startup: bool) -> bool:
         return self._interpreter.goal_check().is_reached(goal)

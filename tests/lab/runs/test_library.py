@@ -56,7 +56,7 @@ def test_a_recipes_time_factor_stretches_only_a_built_in_scenario() -> None:
         "nomad",
         50.0,
         600.0,
-        3175.0,
+        3290.0,
     )
     assert [step.delay for step in slow.steps] == [65.0, 0.0]
     assert [expect.parameters for expect in slow.expects[:2]] == [{"within": 75.0}, {"within": 150.0}]
@@ -92,3 +92,13 @@ def test_a_built_in_scenario_has_three_consul_servers_in_a_pool(
 )
 def test_only_the_default_timeout_grows_with_the_limits_of_the_checks(keys: str, seconds: float) -> None:
     assert timeout_of(load(dump(load(f'name = "slow"\n{keys}')))) == seconds
+
+
+def test_a_history_that_exhausts_the_memory_gets_a_clear_error(tmp_path, monkeypatch) -> None:
+    def exhaust(lines):
+        raise MemoryError
+
+    monkeypatch.setattr(library.history, "load", exhaust)
+    (file := tmp_path / "big.jsonl").touch()
+    with pytest.raises(ConfigError, match=r"big\.jsonl: out of memory; a history needs about five times"):
+        library.history_of(file)

@@ -129,7 +129,6 @@ def test_valid_steps_are_accepted(step: str) -> None:
             "11: cluster.profile: invalid value 'moon'; choose local, lan or wan",
         ),
         ("event_buffer = 64", "event_buffer = 0", "18: cluster.settings.event_buffer"),
-        ("every = 7", 'every = "1us"', "32: step.3.for: gives more than 200000 faults"),
         (
             "event_buffer = 64",
             "event_bufer = 64",

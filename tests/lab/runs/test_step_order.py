@@ -1,5 +1,6 @@
 """A step without a time of its own waits for the effect of the one before it, unless it is meant to interfere."""
 
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -7,7 +8,8 @@ import pytest
 from moot.lab.checks.results import Result, RunOutcome
 from moot.lab.history.records import Command
 from moot.lab.language.scenario import Scenario
-from moot.lab.runs.headlines import other_checks
+from moot.lab.runs.headlines import headline_of
+from moot.lab.runs.nemesis import expand_random_steps
 from moot.lab.runs.scenario_file import load
 from moot.lab.runs.simulated import run
 from moot.lab.runs.step_order import Effect, effects_of
@@ -90,21 +92,75 @@ def test_a_later_operation_does_not_widen_the_limit_of_a_goal() -> None:
     assert played("leave 3", 'until="3 left", within="1s"', "start 3", cluster=slow).outcome is RunOutcome.FAILED
 
 
+def test_the_joins_in_a_list_of_restarts_do_not_delay_a_step_that_has_a_time() -> None:
+    restarts = 'do=["restart 1", "restart 2", "restart 3", "restart 4", "restart 5"]'
+    commands = played("loss 99%", restarts, 'do="pause 1", at="11s"').history.of(Command)
+    assert round(commands[-1].began - commands[0].began, 1) == 11
+
+
 @pytest.mark.parametrize(
-    ("steps", "is_advised"),
+    "steps",
     [
-        (["leave 3", "event x by 3"], True),
-        (["leave 3", "leave 4", 'do="kill 3", after="200ms"'], True),
-        (["leave 3", 'until="3 left", within="10s"', "event x by 3"], True),
-        (["leave 3", "event x", 'do="kill 3", after="5s"'], False),
-        (["restart 4", "start 4"], False),
-        (["event x", "partition 1,2", 'until="agreed"', "heal"], False),
+        ['do="key install b", after="10s"', "heal", "key use b"],
+        ["key install b", 'do=["key use b", "heal"]'],
+        ['do="key install b", allow_failure=true', 'do="key use b", allow_failure=true'],
     ],
 )
-def test_only_a_step_that_fails_because_of_a_wait_gets_advice(steps: list[str], is_advised: bool) -> None:
-    result = played(*steps)
-    assert result.outcome is not RunOutcome.PASSED
-    assert any("background = true" in line for line in other_checks(result)) == is_advised
+def test_a_key_request_waits_for_the_previous_one(steps: list[str]) -> None:
+    result = played("delay 50ms", *steps, "key remove a", 'until="agreed"', cluster='keys = ["a"]')
+    requests = [command for command in result.history.of(Command) if command.operation.verb == "key"]
+    assert all(earlier.at <= later.began for earlier, later in pairwise(requests))
+    assert result.outcome is RunOutcome.PASSED
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        ['do="key install b by 1", background=true', "key list by 2"],
+        ['do="key install b by 1", allow_failure=true', 'do="key list by 2", after="1ms"'],
+        ["key install b by 1", 'do="leave 3", background=true', 'do="key list by 2", allow_failure=true'],
+    ],
+)
+def test_a_key_request_can_race_with_the_request_before_it(steps: list[str]) -> None:
+    commands = played("delay 50ms", *steps, cluster='keys = ["a"]').history.of(Command)
+    *_, earlier, later = sorted(commands, key=lambda command: (command.began, command.operation.verb == "key"))
+    assert later.began < earlier.at
+
+
+BLOCKED_JOIN = "partition 3", 'do="join 3 1", allow_failure=true'
+
+
+@pytest.mark.parametrize(
+    ("steps", "note"),
+    [
+        (
+            [*BLOCKED_JOIN, 'do="kill 4", at="2s"', 'do="start 4", at="8s"', 'do="heal", at="12s"'],
+            "`kill 4` began 8s late, held up by an earlier step (2 steps began late in all)",
+        ),
+        (['until="3 failed", within="5s"', 'until="agreed", at="1s"'], "the wait for `agreed` began 4s late"),
+        ([*BLOCKED_JOIN, 'do="heal", at="9s"'], ""),
+        (['do="cut 3", for="20s"', 'do="event x", at="2s"'], ""),
+    ],
+)
+def test_the_headline_names_a_step_that_began_late(steps: list[str], note: str) -> None:
+    reason = headline_of(played(*steps)).reason
+    assert note in reason
+    assert ("late" in reason) == bool(note)
+
+
+@pytest.mark.parametrize(
+    ("step", "verb"),
+    [
+        ('do="heal", for=5', "heal"),
+        ('do="add", for=5', "add"),
+        ('do=["heal", "cut 2"], for=5', ""),
+        ('do="leave 2", for=5', ""),
+        ('random=["restart", "tag"], for=20', ""),
+    ],
+)
+def test_for_without_an_undo_gets_a_warning(step: str, verb: str) -> None:
+    warnings = expand_random_steps(scenario(step), 1).warnings()
+    assert [warning.split("`")[3] for warning in warnings] == ([verb] if verb else [])
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 
 import pytest
 
+from moot.common.errors import ConfigError
 from moot.lab.checks.results import RunOutcome
 from moot.lab.history.records import Waited
 from moot.lab.language.goals import default_within
@@ -62,3 +63,17 @@ def test_the_default_timeout_leaves_time_for_every_wait_to_fail() -> None:
 def test_a_recipes_time_factor_stretches_60_s_in_a_built_in_scenario(program: str, within: float | None) -> None:
     adapted = library.for_program(library.scenario("leave-twice"), program, built_in=True)
     assert [step.within for step in adapted.steps if isinstance(step, Wait)] == [within]
+
+
+@pytest.mark.parametrize(
+    "step", ['do = "kill 1", at = "15m"', 'do = "cut 1", for = "15m"', 'random = ["kill"], for = "15m"']
+)
+def test_the_default_timeout_leaves_time_for_the_schedule(step: str) -> None:
+    assert timeout_of(scenario("size = 3", step)) == 600 + 900
+
+
+def test_the_limit_of_random_faults_holds_for_all_steps_together() -> None:
+    half = 'random = ["kill"], for = "10000s", every = "100ms"'
+    assert len(scenario("size = 3", half, half).steps) == 2
+    with pytest.raises(ConfigError, match="step 3 gives more than 200000 random faults"):
+        scenario("size = 3", half, half, 'random = ["kill"], for = "5s"')
