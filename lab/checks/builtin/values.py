@@ -19,7 +19,8 @@ from moot.lab.history.records import Value
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.history.values import abbreviated
 from moot.lab.language.amounts import Seconds
-from moot.lab.world.epochs import Electorate, Epoch, LeaderScope
+from moot.lab.world.electorates import Electorate, LeaderScope
+from moot.lab.world.epochs import Epoch
 from moot.lab.world.excuses import clones_among
 from moot.lab.world.interval_tree import IntervalTree
 from moot.lab.world.processes import Process, Span
@@ -268,7 +269,7 @@ class AtMost(Checker):
         tree = IntervalTree((span, process) for process, span in spans)
         marks = {at for _, span in spans for at in span} | {epoch.began for epoch in context.epochs}
         for began, ended in pairwise(sorted(marks)):
-            leader_scope_of = context.epochs.at(began).leader_scope_of
+            leader_scope_of = partial(context.epochs.electorates.scope_of, context.epochs.at(began))
             holders: dict[LeaderScope, list[Process]] = {}
             for process in (process for span, process in tree.overlapping(began, began) if span.covers(began)):
                 holders.setdefault(leader_scope_of(process.agent), []).append(process)
