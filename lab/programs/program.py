@@ -8,7 +8,7 @@ from moot.lab.history.capabilities import Capabilities
 from moot.lab.history.records import Record
 from moot.lab.interpreter.backend import Startup
 from moot.lab.language.operations import Operation, Reply, Request
-from moot.lab.language.spec import AgentSpec, Group, Role
+from moot.lab.language.spec import AgentSpec, Group, LeaderPer, Role
 from moot.lab.processes.processes import Launch
 
 Report: TypeAlias = Callable[[Record], None]
@@ -27,6 +27,7 @@ class Traits(NamedTuple):
     token_variable: str = ""
     """The environment variable from which the program's own commands take their token."""
     manages_cgroups: bool = False
+    leader_per: LeaderPer = "region"
 
 
 class Program(Protocol):

@@ -2,6 +2,7 @@
 
 from msgspec.structs import replace
 
+from moot.lab.checks.selection import IMPLICIT_CHECKS
 from moot.lab.language.program_kinds import kind_of_program
 from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.walk import final_roster
@@ -24,6 +25,12 @@ def checks_of_recipes(scenario: Scenario, *, import_checkers: bool = False) -> l
     for recipe in map(load_recipe, recipes_of(scenario)):
         checks += [each for each in expects_of(recipe, import_checkers=import_checkers) if each not in checks]
     return checks
+
+
+def with_only(scenario: Scenario, *expects: Expect) -> Scenario:
+    """A copy with these checks, in which all default checks are switched off. Raises ConfigError."""
+    defaults = [*(Expect(check=check) for check in IMPLICIT_CHECKS), *checks_of_recipes(scenario)]
+    return replace(scenario, expects=(*expects, *(replace(each, off=True, backend=None) for each in defaults)))
 
 
 def without_unused_settings(scenario: Scenario) -> Scenario:

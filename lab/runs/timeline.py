@@ -21,12 +21,13 @@ from moot.common.text import count, natural
 from moot.lab.history.history import History
 from moot.lab.history.records import RESOLUTION, Command, Introduced, Life, LifeEvent, Seen
 from moot.lab.language.operations import map_selectors
-from moot.lab.language.selectors import Selector, format_selector, numbered
+from moot.lab.language.selectors import LEADER, Selector, format_selector, numbered
 from moot.lab.language.syntax import format_operation
 from moot.lab.language.views import Status
 from moot.lab.world.current_state import CurrentState
 from moot.lab.world.epochs import Epochs
 from moot.lab.world.processes import Process, Span
+from moot.lab.world.quorum import lost_majorities, place_of
 from moot.lab.world.stale_entries import StaleEntries
 from moot.lab.world.world import World
 
@@ -43,7 +44,8 @@ Key = TypeVar("Key")
 class Row(NamedTuple):
     """Something that happened from `at` to `until`, in seconds since the run began.
 
-    A heading is an operation, an exit that no operation asked for, or the end. The other rows describe member lists.
+    A heading is an operation, an exit that no operation asked for, or the end. The other rows describe member lists,
+    and the majority of the servers.
     """
 
     at: float
@@ -84,6 +86,9 @@ def timeline_of(history: History) -> list[Row]:
         if not found and span.lasts(QUIET_MIN) and not any(gap.span.overlaps(*span) for gap in gaps):
             found.append(Row(span.began, span.ended, "no status changed"))
         rows += [*sorted(found, key=attrgetter("at", "until")), next_heading]
+    if any(LEADER in names for names in world.value_names.values()):
+        for row in _majority_rows(World.of(history)):  # each follows the operation that caused it
+            rows.insert(bisect_right(rows, row.at + RESOLUTION, hi=len(rows) - 1, key=attrgetter("at")), row)
     rows += _last_rows(lists, wording)
     rows += wording.stale_entries(_stale_at_end(history), lists.end)
     return [row._replace(at=round(row.at, 3), until=round(row.until, 3)) for row in rows]
@@ -172,6 +177,14 @@ def _gaps(world: World, shown: Span) -> Iterator[_Gap]:
         for turn, ended in zip(turns, ends, strict=False):
             if not turn.is_readable and ended > shown.began:
                 yield _Gap(process.agent, Span(max(turn.at, shown.began), ended))
+
+
+def _majority_rows(world: World) -> Iterator[Row]:
+    for loss in lost_majorities(world):
+        began, ended = loss.span
+        yield Row(began, began, f"the majority was lost: {loss}")
+        if ended <= world.end:
+            yield Row(ended, ended, f"the majority{place_of(loss.server)} was regained after {ended - began:.1f}s")
 
 
 def _last_rows(lists: _Lists, wording: "_Wording") -> Iterator[Row]:

@@ -10,12 +10,12 @@ from moot.lab.checks.custom.loading import OwnChecker
 from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import CHECKERS, expect_for
 from moot.lab.checks.results import Result
-from moot.lab.checks.selection import ABOUT_STEPS, IMPLICIT_CHECKS
+from moot.lab.checks.selection import ABOUT_STEPS
 from moot.lab.checks.verdicts import Evidence
 from moot.lab.history.history import History
 from moot.lab.history.records import Life, LifeEvent
 from moot.lab.language.scenario import Expect, Scenario
-from moot.lab.runs.recipes import checks_of_recipes
+from moot.lab.runs.recipes import checks_of_recipes, with_only
 
 
 def prepare_check(
@@ -25,12 +25,12 @@ def prepare_check(
     loaded = {}
     if isinstance(checker, OwnChecker):
         loaded[checker.reference] = checker
-        scenario = _with_only(Expect(check=checker.reference, parameters=checker.bind(args, kwargs)), scenario)
+        scenario = with_only(scenario, Expect(check=checker.reference, parameters=checker.bind(args, kwargs)))
     elif checker is None and not (args or kwargs):
         # a missed goal and a failed operation have raised their exceptions already, and the test may expect them
         scenario = replace(scenario, expects=tuple(Expect(check=check, off=True) for check in ABOUT_STEPS))
     elif isinstance(checker, Checker) and type(checker) in CHECKERS.values() and not (args or kwargs):
-        scenario = _with_only(expect_for(checker), scenario)
+        scenario = with_only(scenario, expect_for(checker))
     else:
         raise TypeError(
             "check takes a built-in check with its parameters, as in check(Convergence(within=30)), "
@@ -43,13 +43,7 @@ def unexpected_exits(scenario: Scenario, history: History) -> Sequence[Evidence]
     """The exits that would fail the default check `no-unexpected-exits`."""
     if not any(life.what is LifeEvent.ENDED or life.is_unasked for life in history.of(Life)):
         return ()  # most tests need not pay for a verdict
-    scenario = _with_only(Expect(check="no-unexpected-exits", lenient=True), scenario)
+    scenario = with_only(scenario, Expect(check="no-unexpected-exits", lenient=True))
     return [
         piece for _, verdict in judge(scenario, history, checks_of_recipes).verdicts for piece in verdict.evidence
     ]
-
-
-def _with_only(expect: Expect, scenario: Scenario) -> Scenario:
-    """A copy with one check, in which all default checks are switched off."""
-    defaults = [*(Expect(check=check) for check in IMPLICIT_CHECKS), *checks_of_recipes(scenario)]
-    return replace(scenario, expects=(expect, *(replace(each, off=True, backend=None) for each in defaults)))

@@ -6,7 +6,7 @@ from math import inf
 from operator import attrgetter
 from typing import NamedTuple, Protocol
 
-from moot.lab.history.records import LifeEvent
+from moot.lab.history.records import RESOLUTION, LifeEvent
 from moot.lab.language import operations as op
 from moot.lab.language.selectors import original_of
 from moot.lab.world.connectivity import Connectivity
@@ -15,7 +15,7 @@ from moot.lab.world.world import World, sent_at
 
 
 class LeaderScope(NamedTuple):
-    """The members that have one leader: those of one program in one pool, region and datacenter."""
+    """The members that have one leader: those of one program in one pool and `Life.location`."""
 
     pool: frozenset[str]
     program: str
@@ -80,7 +80,7 @@ class Electorates:
             # in this order, each retirement finds the earlier ones already worked out
             kept.sort(key=attrgetter("ended"))
             counted = [each for each in kept if not self.is_retired(epoch, each, trusts_cleanup=trusts_cleanup)]
-            self._known[key] = self._count(epoch, counted, epoch.intact_links)
+            self._known[key] = self._count(epoch, counted)
         return self._known[key]
 
     def _was_cleaned_up(self, epoch: EpochFacts, server: Process) -> bool:
@@ -88,9 +88,15 @@ class Electorates:
         removals = (
             each.at for each in self._world.removals if each.member == server.member and server.covers(each.at)
         )
-        return server.listed_as_left_at < min([epoch.began, *removals, *_removal_times(self._world, server)])
+        left_at = server.listed_as_left_at + 2 * RESOLUTION  # a simulated force-leave shows before its `sent_at`
+        return left_at < min([epoch.began, *removals, *_removal_times(self._world, server)])
 
-    def _count(self, epoch: EpochFacts, servers: Sequence[Process], links: Connectivity) -> Electorate:
+    def links(self, epoch: EpochFacts) -> Connectivity:
+        """The links over which servers can vote together."""
+        return epoch.intact_links
+
+    def _count(self, epoch: EpochFacts, servers: Sequence[Process]) -> Electorate:
+        links = self.links(epoch)
         size = len({process.member for process in servers})
         staying = (each for each in servers if each.agent in epoch.staying)
         admitted = (each for each in staying if not self._world.is_turned_away(each, epoch.ended))

@@ -219,7 +219,7 @@ class AtMost(Checker):
     With the defaults, this finds two leaders: it fails if moot-1 and moot-3 both lead for 2 s. A partition is no
     excuse. If your old leader needs time to step down, raise `grace`.
 
-    `name` is a key of the recipe's `[values]`. Each program, pool, region and datacenter is counted separately.
+    `name` is a key of the recipe's `[values]`. Each program, pool and location is counted separately.
     Paused members do not count. Nothing is checked while a member has a clone, which can vote a second time.
     """
 

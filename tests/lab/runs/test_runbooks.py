@@ -5,12 +5,15 @@ from base64 import b64encode
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
-from moot.lab.checks.results import RunOutcome, Trial
+from moot.lab.checks.results import FailFast, RunOutcome, Trial
+from moot.lab.language.goals import parse_goal
 from moot.lab.language.keys import key_of
+from moot.lab.language.scenario import Wait
 from moot.lab.runs import library, simulated
 from moot.lab.runs.headlines import headline_of
-from moot.lab.runs.real import run_on_agents
+from moot.lab.runs.real import RunOptions, run_on_agents
 from moot.lab.runs.scenario_file import load
 from tests.conftest import require_tool
 
@@ -41,6 +44,26 @@ def test_a_runbook_passes_on_real_programs(name: str, program: str) -> None:
         assert "3 members with the keyring [new]" in [verdict.summary for _, verdict in result.verdicts]
         history = "".join(result.history.dump())
         assert not any(b64encode(key_of(word)).decode() in history for word in ("old", "new"))
+
+
+def test_the_wrong_runbook_gets_the_verdict_that_the_guide_shows() -> None:
+    result = simulated.run(RUNBOOKS["hasty-rotation"], 1)
+    assert f"FAILED {result}\n  {headline_of(result).reason}\n" in GUIDE.read_text()
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("own_state_folder", "user_namespaces")
+@pytest.mark.parametrize("program", ["moot", "nomad"])
+def test_a_lost_quorum_ends_a_real_run_early(program: str) -> None:
+    if program != "moot":
+        require_tool(program, f"HashiCorp's {program}")
+    wrong = RUNBOOKS["hasty-rotation"]
+    endless = replace(wrong, steps=(*wrong.steps[:2], Wait(until=parse_goal("voters=4"), within=3600.0)))
+    trial = Trial(library.for_program(endless, program, built_in=False), 1)
+    (result,) = run_on_agents([trial], 1, print, RunOptions(fail_fast=FailFast.ALWAYS, keeps_failed=False))
+    assert (result.outcome, [expect.check for expect, _ in result.verdicts]) == (RunOutcome.FAILED, ["quorum"])
+    assert "after `restart 1-3`" in headline_of(result).reason
 
 
 def test_same_keys_names_the_clusters_keys_but_reveals_none() -> None:

@@ -1,0 +1,134 @@
+"""The checkers for runbooks, which must cost the servers neither their majority nor their leader."""
+
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+from math import inf
+from typing import Final
+
+from msgspec.structs import replace
+
+from moot.common.text import count
+from moot.lab.checks.checker import Checker
+from moot.lab.checks.context import CheckContext
+from moot.lab.checks.verdicts import Evidence, Verdict, failed, not_yet_due, nothing_to_judge, passed, took
+from moot.lab.history.capabilities import Observable
+from moot.lab.history.records import RESOLUTION, Command
+from moot.lab.history.symptoms import Claim, Symptom, Truth
+from moot.lab.language import operations as op
+from moot.lab.language.amounts import Seconds
+from moot.lab.language.selectors import LEADER
+from moot.lab.world.epochs import Epoch
+from moot.lab.world.processes import Process
+from moot.lab.world.quorum import LostMajority, lost_majorities, place_of
+
+_SYMPTOM: Final = Symptom("", LEADER, Truth.CONNECTED, Claim.EMPTY)
+
+
+class Quorum(Checker):
+    """A majority of the servers always runs and is connected, except for less than `within` seconds in a row.
+
+    This judges a runbook by what the lab has done, not by what the servers report. It fails at `restart all`, or when
+    two of three servers are down, and names that step. On real members, the run then ends at once.
+
+    As in Raft, only a majority admits or removes a server, and a cut of UDP or of the port `gossip` does no harm. A
+    new server counts once it reports its vote. moot's agents report none, so they count after `voters=N`, or 20 s.
+    """
+
+    within: Seconds = 0.0
+
+    def judge(self, context: CheckContext) -> Verdict:
+        losses, end = lost_majorities(context.world), context.world.end
+        limit = self.within if self.given.get("within") else 0.0  # a stall can prolong a loss, but not cause one
+        if late := [each for each in losses if min(each.span.ended, end) - each.span.began >= limit]:
+            return failed("the servers lost their majority", [_evidence(context, each, limit) for each in late])
+        if lasting := [each.span.began for each in losses if each.span.ended == inf]:
+            return not_yet_due("the run ended without a majority", min(lasting) + limit + context.polling)
+        if not (context.world.commands or len(context.epochs.all) > 1):
+            return nothing_to_judge("nothing has endangered the majority. Add a step, or remove this check.")
+        longest = max((each.span.seconds for each in losses), default=0.0)
+        return passed(f"no majority for at most {took(longest)}" if losses else "the majority held", longest=longest)
+
+
+def _evidence(context: CheckContext, loss: LostMajority, limit: float) -> Evidence:
+    began, ended = loss.span
+    command = _command_behind(context, began)
+    cause = (
+        f"`{context.world.name_of(command.operation)}`"
+        if command
+        else context.with_shortest(0.0).epochs.at(began).disturbance.text
+    )
+    length = "until the end" if ended == inf else f"for {took(ended - began) if ended > began else 'a moment'}"
+    length += f" (limit: {took(limit)})" if limit else ""
+    return Evidence(began, f"the majority was lost {length}: after {cause}, {loss}", command, _SYMPTOM)
+
+
+def _command_behind(context: CheckContext, at: float) -> Command | None:
+    """The last operation that can have cost the majority at a time. None after a crash."""
+    ongoing = context.world.commands_during(at - RESOLUTION, at + RESOLUTION)
+    harmless = op.Add | op.Start | op.Resume | op.Heal | op.Join | op.Tag | op.PoolRequest
+    suspects = [each for each in ongoing if not isinstance(each.operation, harmless)]
+    return max(reversed(suspects), key=lambda command: round(command.began, 4), default=None)
+
+
+class RegainsLeader(Checker):
+    """If a run ends without faults, and with as many servers as it began with, they report a leader.
+
+    The recipes of Nomad and Consul have this check. It fails if a quorum is lost for good, as when two of three
+    servers are replaced at once. Each region that had a leader gets `within` seconds after the last disturbance.
+    """
+
+    within: Seconds = 60.0
+
+    def needs(self) -> list[Observable]:
+        return [Observable.VALUES]
+
+    def judge(self, context: CheckContext) -> Verdict:
+        last = context.epochs.last
+        judged = list(_restored_servers(context)) if last.is_calm else []
+        if not judged:
+            return nothing_to_judge(
+                "no servers had a leader, and ended without faults and at their full number. "
+                "Repair the faults and replace the servers, or remove this check."
+            )
+        leaderless = [servers for servers in judged if _lack_leader(servers)]
+        if not leaderless:
+            # A leader says nothing about membership, so a default check must not pass a run for it.
+            return replace(passed("the servers ended with a leader"), is_vacuous=True)
+        evidence = []
+        for servers in leaderless:
+            since = max(last.began, *map(_last_followed_at, servers))
+            if context.world.end <= (deadline := since + self.within + context.polling):
+                return not_yet_due("the run ended while no server reported a leader", deadline)
+            text = (
+                f"{count(len(servers), 'server')}{place_of(servers[0])} ran, but none reported a leader "
+                f"{took(context.world.end - last.began)} after {last.disturbance.text} (limit: {took(self.within)})"
+            )
+            evidence.append(Evidence(last.began, text, symptom=_SYMPTOM))
+        return failed("the servers ended without a leader", evidence)
+
+
+def _restored_servers(context: CheckContext) -> Iterator[list[Process]]:
+    """Yield the servers that run at the end, for each place that has no fewer than when it first had a leader."""
+    led_since: dict[tuple[str, str], float] = {}
+    for process in context.processes:
+        if process.votes and (first := next((each for each in process.values.get(LEADER, ()) if each.text), None)):
+            place = process.program, process.start.location
+            led_since[place] = min(first.at, led_since.get(place, inf))
+
+    def servers_in(epoch: Epoch, place: tuple[str, str]) -> list[Process]:
+        return [each for each in epoch.up.values() if each.votes and (each.program, each.start.location) == place]
+
+    for place, since in led_since.items():
+        servers = servers_in(context.epochs.last, place)
+        if servers and len(servers) >= len(servers_in(context.epochs.at(max(since, context.world.ready_at)), place)):
+            yield servers
+
+
+def _lack_leader(servers: Sequence[Process]) -> bool:
+    return not any(server.values[LEADER][-1].text for server in servers if LEADER in server.values)
+
+
+def _last_followed_at(server: Process) -> float:
+    """When a server that reports no leader stopped doing so, or `-inf` if it never had one."""
+    values = server.values.get(LEADER, [])
+    return max((after.at for before, after in pairwise(values) if before.text), default=-inf)

@@ -1,0 +1,149 @@
+"""Finds the times at which the servers had no majority, if they admit new servers as Raft does.
+
+Two rules are stricter than those of `Electorates`: only a majority admits a server, and the server counts only once
+it has a vote. Other programs admit members in other ways, so these rules must never excuse a wrong value.
+"""
+
+from collections.abc import Iterator, Sequence
+from math import inf
+from typing import Final, NamedTuple
+
+from moot.lab.history.records import RESOLUTION
+from moot.lab.language import operations as op
+from moot.lab.world.connectivity import Connectivity
+from moot.lab.world.electorates import Electorate, Electorates, EpochFacts, LeaderScope
+from moot.lab.world.epochs import Epoch, Epochs
+from moot.lab.world.processes import Process, Span
+from moot.lab.world.values import VOTER
+from moot.lab.world.world import World
+
+PROMOTION: Final = 20.0
+"""The seconds until a new server gets its vote. Autopilot looks every 10 s for servers that were stable for 10 s."""
+
+
+class LostMajority(NamedTuple):
+    """During `span`, only `connected` of `size` servers could vote together. `server` is the oldest of their pool."""
+
+    span: Span
+    server: Process
+    connected: int
+    size: int
+
+    def __str__(self) -> str:
+        return f"{self.connected} of {self.size} voters{place_of(self.server)} ran and reached each other"
+
+
+def place_of(server: Process) -> str:
+    """A text such as ` in europe`. It is empty in the default region and datacenter."""
+    return f" in {server.start.location}" if server.start.location else ""
+
+
+def lost_majorities(world: World, promotion: float = PROMOTION) -> list[LostMajority]:
+    """Each loss, in order. Even the briefest counts, because a simulated restart takes no time.
+
+    moot's agents report no vote, so a new one gets it after `promotion` seconds, or once `voters=N` is reached.
+    """
+    electorates = _RaftElectorates(world, promotion)
+    losses: list[LostMajority] = []
+    latest: dict[Process, int] = {}
+    # The servers of a new region have no majority to lose before they have had one.
+    formed = {process for process in world.processes if process.began <= world.ready_at}
+    for epoch in Epochs(world, shortest=0.0):
+        stopped = {agent for agent in world.by_agent if _has_just_stopped(world, agent, epoch.began)}
+        for server, electorate in electorates.advance(epoch):
+            if electorate.majority:
+                formed.add(server)
+            if electorate.is_majority(electorate.majority - stopped) or server not in formed:
+                continue
+            ended = epoch.began if electorate.majority else epoch.ended
+            if server in latest and (ongoing := losses[latest[server]]).span.ended == epoch.began:
+                losses[latest[server]] = ongoing._replace(span=Span(ongoing.span.began, ended))
+            else:
+                connected = electorates.links(epoch).clique(electorate.voters - stopped)
+                latest[server] = len(losses)
+                losses.append(LostMajority(Span(epoch.began, ended), server, len(connected), electorate.size))
+    return [loss for loss in losses if not _is_closed_region(world, loss)]
+
+
+def lasting_losses(world: World) -> list[LostMajority]:
+    """The losses that go on, even if new servers get their vote at once. Empty if no server has come or gone."""
+    is_unchanged = all(
+        own[0].began <= world.ready_at and not any(process.leaves for process in own)
+        for own in world.by_agent.values()
+    )
+    if is_unchanged and not world.removals:  # so that each wait in a rolling restart need not read the whole run
+        return []
+    return [loss for loss in lost_majorities(world, promotion=0.0) if loss.span.ended == inf]
+
+
+def _has_just_stopped(world: World, agent: str, at: float) -> bool:
+    return any(process.ended == at for process in world.processes_during(agent, Span(at - RESOLUTION, at)))
+
+
+def _is_closed_region(world: World, loss: LostMajority) -> bool:
+    """Whether all servers of one place have left for good, and those of another carry on."""
+    places = {each.start.location for each in world.latest.values() if each.votes and each.exit is None}
+    return not loss.size and loss.span.ended == inf and bool(places) and loss.server.start.location not in places
+
+
+class _RaftElectorates(Electorates):
+    """A server's vote depends on the earlier epochs, so call `advance` for each of them in order."""
+
+    def __init__(self, world: World, promotion: float) -> None:
+        super().__init__(world)
+        self._promotion = promotion
+        self._started = 0
+        """How many of the world's processes have been looked at."""
+        self._latest: dict[str, Process] = {}
+        self._new: set[str] = set()
+        """The agents that have had no vote since they were added, or since they returned from their retirement."""
+
+    def advance(self, epoch: Epoch) -> Iterator[tuple[Process, Electorate]]:
+        """Yield each electorate of the next epoch, with the first process of its oldest server."""
+        world = self._world
+        while (
+            self._started < len(world.processes) and (process := world.processes[self._started]).began <= epoch.began
+        ):
+            former = self._latest.get(process.agent)
+            if self.is_retired(epoch, former, trusts_cleanup=True) if former else process.began > world.ready_at:
+                self._new.add(process.agent)
+            self._latest[process.agent] = process
+            self._started += 1
+        oldest: dict[LeaderScope, str] = {}
+        for agent in (agent for agent, process in self._latest.items() if process.votes):
+            oldest.setdefault(self.scope_of(epoch, agent), agent)
+        for agent in oldest.values():
+            electorate = self.of(epoch, agent, trusts_cleanup=True)
+            if epoch.span.seconds > 3 * RESOLUTION:  # a new process is in no pool before that
+                self._new -= electorate.voters
+            yield world.by_agent[agent][0], electorate
+
+    def links(self, epoch: EpochFacts) -> Connectivity:
+        """The links that carry Raft. It uses TCP, and a port of its own if the servers gossip over UDP."""
+        world = self._world
+        has_own_port = all("packet" in transports for transports in world.transports.values())
+
+        def spares_raft(links: op.Links) -> bool:
+            return links.protocol == "udp" or (links.port == "gossip" and has_own_port)
+
+        faults = [
+            each for each in epoch.faults if not (isinstance(each, op.LinkOperation) and spares_raft(each.links))
+        ]
+        return Connectivity(faults, world.by_agent, world.transports, any_block=True)
+
+    def _count(self, epoch: EpochFacts, servers: Sequence[Process]) -> Electorate:
+        admitted = [server for server in servers if server.agent not in self._new]
+        if not admitted:  # the first servers need no admission
+            return super()._count(epoch, servers)
+        without_new = super()._count(epoch, admitted)
+        ready = (epoch.staying - epoch.starting) & self._new
+        promoted = [server for server in servers if server.agent in ready and self._has_vote(server, epoch.ended)]
+        return super()._count(epoch, [*admitted, *promoted]) if promoted and without_new.majority else without_new
+
+    def _has_vote(self, server: Process, at: float) -> bool:
+        """Whether a new server may have got its vote by a time. If its recipe reports none, it has."""
+        if server.start.capabilities.is_observed_in_process:
+            is_counted = any(server.began < counted_at <= at for counted_at in self._world.voters_counted_at)
+            return is_counted or at - server.began >= self._promotion
+        votes = server.values.get(VOTER)
+        return not votes or any(vote.text == "true" and vote.at <= at for vote in votes)

@@ -1,0 +1,176 @@
+"""A runbook fails if it costs the servers their majority, or their leader for good."""
+
+import pytest
+from msgspec.structs import replace
+
+from moot.lab.checks.results import RunOutcome
+from moot.lab.checks.verdicts import Outcome
+from moot.lab.history.records import Overload, Sockets, Value, Waited
+from moot.lab.language.goals import Agreed
+from moot.lab.language.spec import Group
+from moot.lab.runs.headlines import headline_of
+from moot.lab.runs.scenario_file import load
+from moot.lab.runs.simulated import run
+from moot.lab.runs.timeline import timeline_of
+from tests.support.runs import POLLED, crash, fault, history, outcome, started, verdict, with_capabilities
+
+FORMED = Waited(1.5, Agreed(), 1.5, reached=True, is_startup=True)
+
+
+def played(*steps: str, size: int = 3, expect: str = '{ check = "quorum" }'):
+    """A step is an operation, a goal after a `?`, or the content of a table."""
+
+    def table(step: str) -> str:
+        if step.startswith("?"):
+            return f'{{ until = "{step[1:]}", within = "30s" }}'
+        return f"{{ {step} }}" if '"' in step else f'{{ do = "{step}" }}'
+
+    cluster = f'cluster = {{ size = {size}, pool = "nomad" }}'
+    return run(load(f'name = "s"\n{cluster}\nstep = [{", ".join(map(table, steps))}]\nexpect = [{expect}]'), 1)
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        ["restart 1", "?voters=3", "restart 2", "?voters=3"],
+        ["kill 3", "?3 failed", "force-leave 3", "?3 left", "add", "?voters=3", "kill 2", "?voters=2"],
+        ["add 2", "?voters=5", "kill 2,3", "?voters=3"],
+        ["add 2", 'do="kill 2,3", after="21s"'],
+        ["leave 3", "?voters=2", "leave 2", "?voters=1"],
+        ["add dc b", "add dc c", "?voters=5", "restart 4"],
+        ["add 3 region us", "?4 voters=3", "restart 1,4", "?voters=3"],
+        ["add 3 region us", "?4 voters=3", "leave 6", "?6 left", "leave 5", "?5 left", "leave 4", "?4 left"],
+        ['do="cut 2,3 udp", for="5s"'],
+        ['do="partition 1", for="5s"'],
+    ],
+)
+def test_a_right_runbook_passes(steps: list[str]) -> None:
+    result = played(*steps)
+    assert result.outcome is RunOutcome.PASSED, headline_of(result)
+    assert not any("majority" in row.text for row in timeline_of(result.history))
+
+
+@pytest.mark.parametrize(
+    ("steps", "reason"),
+    [
+        (["restart all"], "for a moment: after `restart 1-3`, 0 of 3 voters"),
+        (["kill 3", 'do="kill 2", for="5s"'], "for 5s: after `kill moot-2`, 1 of 3 voters"),
+        (["kill 3", 'do="pause 2", for="200ms"'], "for 200ms: after `pause moot-2`"),
+        (["kill 2,3", "?2,3 failed", "force-leave 2", "force-leave 3", "add 2"], "until the end: after `kill 2-3`"),
+        (["add 2", 'do="kill 2,3", after="12s"'], "until the end: after `kill 2-3`, 1 of 3 voters"),
+        (["leave 3", "?3 left", "start 3", "kill 2"], "after `kill moot-2`, 1 of 2 voters"),
+        (["add 3 region us", "?4 voters=3", "restart 4,5"], "after `restart 4-5`, 1 of 3 voters in us"),
+        (['do="cut 2,3 tcp", for="5s"'], "for 5s: after `cut 2-3 tcp`"),
+        (['do="partition 1 2 3", for="5s"'], "for 5s: after `partition 1 2 3`"),
+        (["leave all", 'do="start all", after="5s"'], "after `leave 1-3`"),
+    ],
+)
+def test_a_wrong_runbook_fails_with_the_step_that_did_the_harm(steps: list[str], reason: str) -> None:
+    headline = headline_of(played(*steps))
+    assert headline.outcome is RunOutcome.FAILED
+    assert headline.reason.startswith("quorum: the majority was lost ")
+    assert reason in headline.reason
+
+
+@pytest.mark.parametrize(
+    ("step", "expected"),
+    [
+        ('do="kill 2,3", for="3s"', RunOutcome.PASSED),
+        ('do="kill 2,3", for="8s"', RunOutcome.FAILED),
+        ("kill 2,3", RunOutcome.FAILED),
+    ],
+)
+def test_within_allows_a_brief_loss(step: str, expected: RunOutcome) -> None:
+    assert played(step, expect='{ check = "quorum", within = "5s" }').outcome is expected
+
+
+def test_the_timeline_has_the_loss_without_the_check() -> None:
+    result = played('do="kill 2,3", for="3s"', "?voters=3", expect="")
+    assert result.outcome is RunOutcome.PASSED
+    assert [row.text for row in timeline_of(result.history) if row.is_heading or "majority" in row.text] == [
+        "kill 2-3",
+        "the majority was lost: 1 of 3 voters ran and reached each other",
+        "start 2-3",
+        "the majority was regained after 3.0s",
+        "end",
+    ]
+
+
+@pytest.mark.parametrize(("goal", "expected"), [("voters=3", RunOutcome.FAILED), ("leader", RunOutcome.PASSED)])
+def test_without_a_majority_new_agents_get_no_vote_but_name_a_leader(goal: str, expected: RunOutcome) -> None:
+    assert played("kill 2,3", "add 2", f"?{goal}", expect="").outcome is expected
+
+
+@pytest.mark.parametrize(("voted_at", "expected"), [(12, Outcome.PASSED), (None, Outcome.FAILED)])
+def test_a_new_server_counts_once_it_reports_its_vote(voted_at: float | None, expected: Outcome) -> None:
+    records = [started(10, name, peers=("a",)) for name in "de"] + [
+        Value(11, name, "voter", "false") for name in "de"
+    ]
+    records += [Value(voted_at, name, "voter", "true") for name in "de" if voted_at]
+    run = history(FORMED, records, crash(50, "b"), crash(50, "c"))
+    assert outcome(with_capabilities(run, POLLED, "abcde"), "quorum") is expected
+
+
+@pytest.mark.parametrize(
+    ("port", "transports", "expected"),
+    [
+        ("gossip", ("packet", "stream"), "passed"),
+        ("rpc", ("packet", "stream"), "failed"),
+        ("gossip", ("stream",), "failed"),
+    ],
+)
+def test_only_a_gossip_port_with_udp_carries_no_votes(port: str, transports: tuple[str, ...], expected: str) -> None:
+    sockets = [Sockets(2, name, transports) for name in "abc"]
+    assert outcome(history(sockets, fault(10, 20, f"cut b,c port {port}")), "quorum") == expected
+
+
+def test_a_stall_of_the_machine_does_not_explain_a_loss() -> None:
+    restarts = [crash(10, "b"), crash(10, "c"), started(10.2, "b"), started(10.2, "c")]
+    assert outcome(history(restarts, Overload(30, 0.5, "machine")), "quorum") is Outcome.FAILED
+
+
+@pytest.mark.parametrize(
+    ("region", "datacenter", "per_region", "per_datacenter"),
+    [("global", "dc1", "", ""), (None, "b", "", "b"), ("us", "b", "us", "us/b")],
+)
+def test_the_place_of_a_leader(region, datacenter, per_region: str, per_datacenter: str) -> None:
+    group = Group(name="x", region=region, datacenter=datacenter)
+    assert (group.leader_location("region"), group.leader_location("datacenter")) == (per_region, per_datacenter)
+
+
+# regains-leader
+
+
+def led(at: float, names: str, leader: str) -> list[Value]:
+    return [Value(at, name, "leader", leader) for name in names]
+
+
+def servers(*parts, end: float = 200.0):
+    """A run of a, b and c, which a leads at first. Further servers are in the region `us` if they are x or y."""
+    run = with_capabilities(history(FORMED, led(1, "abc", "a"), *parts, end=end), POLLED, "abcdexy")
+    return replace(run, records=[replace(each, location="us") if each in US else each for each in run.records])
+
+
+US = [replace(started(5, name, peers=("a",)), capabilities=POLLED) for name in "xy"]
+TWO_LOST = [crash(10, "b"), crash(10, "c"), *led(11, "a", "")]
+TWO_ADDED = [started(20, "d", peers=("a",)), started(20, "e", peers=("a",)), *led(21, "de", "")]
+
+
+@pytest.mark.parametrize(
+    ("parts", "expected"),
+    [
+        pytest.param([TWO_LOST, TWO_ADDED], "failed", id="lost for good"),
+        pytest.param([TWO_LOST, TWO_ADDED, led(70, "ade", "d")], "passed", id="regained"),
+        pytest.param([TWO_LOST], "inconclusive", id="fewer servers"),
+        pytest.param([TWO_LOST, TWO_ADDED, fault(30, 300, "cut a")[:1]], "inconclusive", id="a lasting fault"),
+        pytest.param([led(199, "abc", "")], "inconclusive", id="an election at the very end"),
+        pytest.param([US, led(6, "xy", "x"), led(50, "xy", "")], "failed", id="another region"),
+        pytest.param([US, led(6, "xy", "")], "passed", id="a region that never had a leader"),
+    ],
+)
+def test_servers_at_their_full_number_must_end_with_a_leader(parts, expected: str) -> None:
+    assert outcome(servers(*parts), "regains-leader") == expected
+
+
+def test_a_run_without_a_leader_goes_on_until_the_limit() -> None:
+    assert verdict(servers(TWO_LOST, TWO_ADDED, end=30), "regains-leader").decided_at == 80.5
