@@ -72,6 +72,14 @@ def nomad_servers(*expected: int, raft: str | None, regions: str = "", **more: A
     return known
 
 
+def moot_servers(size: int, expected: int, **more: Any) -> Facts:
+    """The view of `a` in a pool of moot's own servers."""
+    known = facts(ids="1234"[:size], **more)
+    for row in known.members.values():
+        row["Tags"].update(role="nomad", port="4647", build="1", region="e", expect=str(expected))
+    return known
+
+
 def processes(**states: str) -> dict[str, Process]:
     """The members of a local cluster. Those that are not named are running."""
     return {name: Process(name, ProcessState(states.get(name, "running")), "") for name in HOSTS}
@@ -120,6 +128,14 @@ def suspicions_by_b(seconds: float, *, joined: str, after: float) -> list[Event]
 CASES: dict[str, tuple[Facts, list[tuple[str, str, str]]]] = {
     "nothing": (facts(refuted("b", "c")), []),
     "a pool of one": (facts(hosts={"a": "127.0.0.1"}), []),
+    "one server of three": (moot_servers(1, 3), [("incomplete", "a", "moot join ADDRESS")]),
+    "two servers of four": (moot_servers(2, 4), [("incomplete", "a", "moot join ADDRESS")]),
+    "two servers of three, as after a prune": (moot_servers(2, 3), []),
+    "one server of three, after two have left": (moot_servers(3, 3, b="left", c="left"), []),
+    "a client whose servers have lost their quorum": (
+        moot_servers(3, 3, b="failed", c="failed", is_client=True, leader_problem="no leader"),
+        [("leaderless", "a", ""), ("failed", "b c", "moot force-leave b c --address http://10.0.0.1:4646")],
+    ),
     "the wrong port": (
         facts(
             hosts={"a": "10.0.0.1"},
@@ -650,3 +666,11 @@ def test_neither_a_restart_nor_a_shared_address_is_a_reason_to_join_real_servers
 def test_servers_without_a_leader_may_share_an_address() -> None:
     known = consul_servers(hosts=B_AT_A, b="failed", leader_problem="no leader")
     assert "a and b advertise the same address" in advice_for(known)
+
+
+def test_a_client_without_a_leader_is_advised_to_back_up_only_real_servers() -> None:
+    known = moot_servers(3, 3, is_client=True, leader_problem="no leader")
+    (problem,) = find_problems(known)
+    assert BACK_UP_FIRST not in problem.advice(known)
+    known.members["b"]["Tags"]["revision"] = "8f9047b2"
+    assert problem.advice(known).startswith(BACK_UP_FIRST)
