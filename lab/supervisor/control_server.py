@@ -90,8 +90,8 @@ class ControlServer:
                 return supervisor.interpreter.goal_check().obstacles(goal)
             case control.GetFaultsAgainst(members, observer):
                 return supervisor.interpreter.current_state().faults_against(members, observer)
-            case control.GetLastFaultAgainst(members, observer):
-                return supervisor.interpreter.current_state().last_fault_against(members, observer)
+            case control.GetLastFaultAgainst(members, observer, period):
+                return supervisor.interpreter.current_state().last_fault_against(members, observer, period)
             case control.GetChanges():
                 return supervisor.interpreter.changes()
             case control.GetHistory():

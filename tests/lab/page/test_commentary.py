@@ -163,6 +163,6 @@ def test_every_fault_that_has_to_end_is_named(texts: tuple[str, ...]) -> None:
 @pytest.mark.parametrize(("text", "expected"), [("partition b", "partition b"), ("cut c>d", "pause b")])
 def test_the_last_fault_that_has_ended_is_named_if_it_concerns_the_member(text: str, expected: str) -> None:
     run = history(pause(10, 20, "b"), fault(30, 40, text), names=list("abcd"))
-    last = at_the_end(run).state.last_fault_against(["b"], "a")
+    last = at_the_end(run).state.last_fault_against(["b"], "a", 0)
     assert last is not None
     assert format_operation(last.fault) == expected
