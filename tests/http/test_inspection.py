@@ -3,6 +3,7 @@
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import pytest
 import trio
@@ -44,9 +45,10 @@ class Api:
         body = self.bodies.get(request.path, Response(status=404))
         return body if isinstance(body, Response) else Response(json.dumps(body).encode())
 
-    async def members(self) -> MemberList:
+    async def members(self, **variables: str) -> MemberList:
         async with serving(self) as live:
-            return await trio.to_thread.run_sync(lambda: member_list(identify(str(live.address), 30.0, TOKENS)))
+            client = await trio.to_thread.run_sync(identify, str(live.address), 30.0, TOKENS | variables)
+            return await trio.to_thread.run_sync(member_list, client)
 
 
 @pytest.mark.parametrize(
@@ -63,6 +65,14 @@ async def test_each_product_receives_only_its_own_token(bodies: Mapping[str, obj
     listed = await api.members()
     assert (listed.observer, listed.members) == ("a", [ROW | {"Status": "failed"}])
     assert api.tokens == {token}
+
+
+@pytest.mark.parametrize(("content", "token"), [("in-file\n", "in-file"), ("", "for-consul"), ("\n", "for-consul")])
+async def test_consuls_token_file_is_preferred_unless_it_is_empty(content: str, token: str, tmp_path: Path) -> None:
+    await trio.Path(tmp_path / "token").write_text(content)
+    api = Api(CONSUL)
+    await api.members(CONSUL_HTTP_TOKEN_FILE=str(tmp_path / "token"))
+    assert api.tokens == {("x-consul-token", token)}
 
 
 @pytest.mark.parametrize("form", ["{}", "[::ffff:{}]"])

@@ -59,6 +59,10 @@ def test_the_programs_own_commands_reach_a_secured_cluster(
     Path("secured").write_text(config.replace("HERE", str(tmp_path)))
     script = f"""set -ex
         {program} acl token list > /dev/null
+        echo 11111111-2222-3333-4444-555555555555 > other-token
+        export CONSUL_HTTP_TOKEN_FILE=other-token
+        eval "$(moot cluster env)"
+        {program} acl token list > /dev/null
         if {token}= {program} acl token list; then exit 1; fi
         env -u {token} moot members
         moot chaos call write hello
