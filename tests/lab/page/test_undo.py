@@ -1,5 +1,6 @@
-"""The page's Undo gives back what is left of the page's last operation, and touches nothing else."""
+"""The page's Undo gives back what is in effect of the page's newest operation, and touches nothing else."""
 
+import socket
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -73,6 +74,36 @@ async def test_undo_never_ends_the_fault_of_a_shell(browser: Chromium, cluster: 
     assert await undo(browser, cluster) == ["cut d-1", "slow d-2 9ms"]
 
 
+async def test_undo_finds_a_fault_that_a_shell_has_covered_for_a_while(browser: Chromium, cluster: Cluster) -> None:
+    await run(browser, "kill 4", "pause 1")
+    do(cluster, do(cluster, "pause 1,2").undo)
+    assert await undo(browser, cluster) == []
+    assert cluster.status().agents[3].has_ended
+
+
+async def test_an_undo_whose_request_is_lost_can_be_repeated(browser: Chromium, cluster: Cluster) -> None:
+    await run(browser, "slow 1 5ms", "slow 2 5ms")
+    await until(browser, f"{UNDO}.title === 'slow d-2 off'")
+    await browser.call("Log.disable")  # the browser logs each failed request
+    await browser.call("Network.enable")
+    await browser.call("Network.setBlockedURLs", urls=["*/undo*"])
+    assert await undo(browser, cluster) == ["slow d-1 5ms", "slow d-2 5ms"]
+    assert not await browser.run(f"return {UNDO}.disabled")
+    await browser.call("Network.setBlockedURLs", urls=[])
+    assert await undo(browser, cluster) == ["slow d-1 5ms"]
+
+
+async def test_an_undo_that_the_cluster_fails_to_run_can_be_repeated(browser: Chromium, cluster: Cluster) -> None:
+    await run(browser, "slow 1 5ms", "kill 3")
+    agent = cluster.status().agents[2]
+    with socket.create_server((agent.host, agent.gossip_port)):
+        await undo(browser, cluster)
+        assert await browser.run("return page.error")
+        assert cluster.status().agents[2].has_ended
+    assert await undo(browser, cluster) == ["slow d-1 5ms"]
+    assert cluster.status().agents[2].is_running
+
+
 async def test_undo_says_that_a_restart_has_none(browser: Chromium, cluster: Cluster) -> None:
     await run(browser, "kill 3", "force-leave 3", "restart 4")
     await undo(browser, cluster)
@@ -86,5 +117,6 @@ async def test_undo_says_that_a_restart_has_none(browser: Chromium, cluster: Clu
 
 async def test_the_server_forgets_the_oldest_actions(browser: Chromium, cluster: Cluster) -> None:
     await run(browser, "loss 1% 1", " and ".join(["slow 2 1ms"] * ACTIONS_MAX))
-    assert await browser.run("return page.operations.request(page.operations.entries[0])") == ""
-    assert "loss 1% d-1" in cluster.status().faults
+    assert await undo(browser, cluster) == ["loss 1% d-1"]
+    assert await undo(browser, cluster) == ["loss 1% d-1"]
+    await shows(browser, "#player .error", "There is nothing to undo.")
