@@ -39,6 +39,8 @@ class Store:
         self._folder = folder
         self._describe = describe
         self._latest: Checkpoint | None = None
+        self._saved_until = 0.0
+        """Up to which time on the cluster's clock the history file is complete."""
         self._written: dict[str, bytes] = {}
         self._saving = trio.Lock()
 
@@ -77,7 +79,8 @@ class Store:
             was_open, self.is_open = self.is_open, False
             if not was_open or self._latest is None:
                 return
-            run = replace(self._latest.run, has_ended=True, cause_of_death=cause_of_death)
+            status = replace(self._latest.run.status, age=self._saved_until)
+            run = RunSummary(status, has_ended=True, cause_of_death=cause_of_death)
             with suppress(OSError):
                 if await trio.to_thread.run_sync(lambda: self._folder.exists):
                     await trio.to_thread.run_sync(self._write_last_summary, run)
@@ -85,6 +88,7 @@ class Store:
 
     async def _save(self) -> None:
         latest = self._describe()
+        now = latest.run.status.clock.now
         try:
             await trio.to_thread.run_sync(self._write_checkpoint, latest)
             self._latest = latest
@@ -92,7 +96,7 @@ class Store:
         except OSError as error:
             self.problem = describe_write_error(self._folder.path, error)
             raise ClusterError(self.problem) from None
-        self.problem = None
+        self._saved_until, self.problem = now, None
 
     def _write_checkpoint(self, checkpoint: Checkpoint) -> None:
         if not self._folder.exists:  # its path may belong to a new cluster by now
