@@ -20,6 +20,8 @@ from moot.common.durations import go_duration
 from moot.common.errors import ConfigError
 from moot.gossip.net.disk.files import write_text
 from moot.lab.checks.results import Result
+from moot.lab.language.keys import without_keys
+from moot.lab.language.scenario import Scenario
 from moot.lab.report.report import write_report
 from moot.lab.runs import library
 from moot.lab.runs.scenario_file import dump
@@ -87,7 +89,7 @@ def follow(
             for finding in search.findings:
                 file = file_of(finding)
                 if file is not None and saved.get(finding.name) is not finding.example:
-                    _write(file, dump(_renamed(finding).scenario, file.parent))
+                    _write(file, _renamed(finding).scenario)
                     if finding.name not in saved:
                         progress.announce(
                             f"found {finding.name}: {describe_size(Size.of(finding.reported.scenario))}"
@@ -162,9 +164,9 @@ def _renamed(finding: Finding) -> Result:
     return replace(result, scenario=scenario, history=replace(result.history, scenario=finding.name))
 
 
-def _write(file: Path, content: str) -> None:
+def _write(file: Path, scenario: Scenario) -> None:
     try:
-        write_text(file, content)
+        write_text(file, dump(without_keys(scenario), file.parent))
     except OSError as error:
         raise ConfigError(f"cannot write {file}: {error.strerror}") from None
 
@@ -172,7 +174,7 @@ def _write(file: Path, content: str) -> None:
 def save(finding: Finding, file: Path) -> Path:
     """Write a finding into a reserved file, and a report beside it. Returns the report's page. Raises ConfigError."""
     result = _renamed(finding)
-    _write(file, dump(result.scenario, file.parent))
+    _write(file, result.scenario)
     folder = _report_folder(file)
     (name,) = library.run_names([(finding.name, result.history.backend, result.history.seed)])
     logs = folder / "logs" / name

@@ -10,6 +10,7 @@ from typing import Final
 from moot.common.errors import ConfigError
 from moot.common.files import read_text
 from moot.lab.checks.results import Trial
+from moot.lab.language.keys import without_keys
 from moot.lab.language.scenario import Scenario
 from moot.lab.network.switch.pcap import FILE_HEADER
 from moot.lab.runs.scenario_file import dump, load
@@ -83,8 +84,8 @@ def _marks(folder: Path, names: Sequence[str], has_index: bool, has_captures: bo
 
 
 def _holds(path: Path, scenario: Scenario) -> bool:
-    """Whether a file has this scenario, in any layout."""
+    """Whether a file has this scenario, in any layout, and with its keys or their names."""
     with suppress(ConfigError):
         found = load(read_text(path), str(path))
-        return dump(found, path.parent) == dump(scenario, path.parent)
+        return dump(without_keys(found), path.parent) == dump(without_keys(scenario), path.parent)
     return False
