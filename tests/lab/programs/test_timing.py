@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from moot.lab.checks.judge import judge
 from moot.lab.history.records import Life, LifeEvent
-from moot.lab.language.errors import ClusterError
+from moot.lab.language.errors import Refused
 from moot.lab.language.scenario import Scenario
 from moot.lab.language.spec import build_spec
 from moot.lab.programs.moot.group_file import timing_of
@@ -70,16 +70,17 @@ def test_each_start_records_the_timing_of_its_process(tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("own_state_folder")
-def test_a_broken_file_keeps_only_its_own_member_down_until_it_is_repaired(tmp_path: Path) -> None:
+def test_a_broken_file_ends_no_member_and_keeps_its_own_down_until_it_is_repaired(tmp_path: Path) -> None:
     file = tmp_path / "agent.hcl"
     with run_cluster(size=3) as cluster:
         do(cluster, f"restart 2 config {probing_every('2s', file)}")
         file.write_text("moot {")
-        with pytest.raises(ClusterError, match=r"agent\.hcl"):
+        with pytest.raises(Refused, match=r"agent\.hcl"):
             do(cluster, "restart 2,3")
-        assert [agent.name for agent in cluster.status().agents if agent.has_ended] == ["moot-2"]
+        assert not any(agent.has_ended for agent in cluster.status().agents)
+        do(cluster, "kill 2")
         file.unlink()
-        with pytest.raises(ClusterError, match=r"agent\.hcl"):
+        with pytest.raises(Refused, match=r"agent\.hcl"):
             do(cluster, "start 2")
         file.write_text("")
         do(cluster, "start 2")
