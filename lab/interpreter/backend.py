@@ -1,7 +1,7 @@
 """The interfaces through which the interpreter runs operations. The supervisor and the simulator implement them."""
 
 import enum
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from math import inf
 from typing import Final, Protocol
 
@@ -115,6 +115,9 @@ class Backend(Protocol):
 
         The subject of a force-leave or prune is given by its name in the pool. After a leave, the process exits.
         """
+
+    async def keyrings(self, names: Sequence[str]) -> Mapping[str, Sequence[bytes]]:
+        """The current keys of those of these members that have a keyring, the primary key first."""
 
 
 class Scheduler(Protocol):

@@ -375,7 +375,7 @@ VERBS: Final[dict[str, Verb]] = {
     "query": Verb("NAME [by MEMBER]", "Send a query.", lambda args: op.SendQuery(args.word(), by=args.by())),
     "key": Verb(
         "list|install KEY|use KEY|remove KEY [by MEMBER]",
-        "Send a key request to all members. KEY is a key in base64, or any name to derive a key from.",
+        "List or change the keys of all members. KEY is a key in base64, or any name to derive a key from.",
         _read_key,
     ),
     "call": Verb(

@@ -181,6 +181,9 @@ class SimulatedBackend:
                 assert_never(request)
         return None
 
+    async def keyrings(self, names: Sequence[str]) -> dict[str, Sequence[bytes]]:
+        return {name: ring.keys for name in names if (ring := self.cluster.hosts[name].keyring) is not None}
+
     # measurements
 
     @property

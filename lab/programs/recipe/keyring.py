@@ -7,31 +7,25 @@ import time
 from base64 import b64encode
 from contextlib import closing
 from pathlib import Path
-from typing import Final
 
 import trio
 
-from moot.common.errors import ConfigError
-from moot.gossip.net.disk.files import load_keys
 from moot.lab.cluster.status import ClusterAgent
 from moot.lab.history.observer import Observer
 from moot.lab.history.records import SAMPLE_INTERVAL
 from moot.lab.language.errors import ClusterError
 from moot.lab.language.keys import key_of
 from moot.lab.language.operations import KeyRequest
+from moot.lab.programs.files import read_keyring
 from moot.lab.programs.program import Report
 from moot.lab.programs.recipe.agents import OPERATION_TIMEOUT, RecipeAgents
-
-READ_ATTEMPTS: Final = 3
-READ_INTERVAL: Final = 0.05
-"""Seconds between attempts to read a keyring. Serf empties the file before it writes the new keys."""
 
 
 async def follow_keys(name: str, keyring: Path, report: Report) -> None:
     """Report an agent's keys whenever they change, until cancelled. Without a file, it has none to report."""
     observer = Observer(name, report)
     while True:
-        if await trio.Path(keyring).exists() and (keys := await _read(keyring)):
+        if keys := await read_keyring(keyring):
             observer.on_keys(time.monotonic(), keys)
         await trio.sleep(SAMPLE_INTERVAL)
 
@@ -42,20 +36,10 @@ async def request_keys(agents: RecipeAgents, agent: ClusterAgent, request: KeyRe
     assert keyring is not None, "`check` refuses this"
     path = agents.files.keyring(agent.name)
     key = key_of(request.key)
-    secrets = [b64encode(each).decode() for each in (key, *await _read(path))]
+    secrets = [b64encode(each).decode() for each in (key, *await read_keyring(path))]
     with closing(agents.caller(agent, keyring.actions[request.action], {"key": secrets[0]}, secrets)) as caller:
         await caller.call(OPERATION_TIMEOUT)
-    keys = await _read(path)
+    keys = await read_keyring(path)
     has_effect = {"list": True, "install": key in keys, "use": key in keys[:1], "remove": key not in keys}
     if not (keys and has_effect[request.action]):
         raise ClusterError(f"{caller.description} succeeded, but {keyring.file} of {agent.name} does not show that")
-
-
-async def _read(keyring: Path) -> list[bytes]:
-    """The keys in a file, or none if it cannot be read."""
-    for _ in range(READ_ATTEMPTS):
-        try:
-            return await trio.to_thread.run_sync(load_keys, keyring)
-        except ConfigError:
-            await trio.sleep(READ_INTERVAL)
-    return []
