@@ -14,7 +14,7 @@ import { violationOf, wrongCell } from "moot/model/violation.js";
 import { readAloud } from "moot/panels/accessibility.js";
 import { SECTIONS_MAX, scrollActivity } from "moot/panels/activity.js";
 import { showChecks } from "moot/panels/checks.js";
-import { keysDialog, renderPanels } from "moot/panels/panels.js";
+import { keysDialog, renderPanels, renderStatus } from "moot/panels/panels.js";
 import { arrangePanels, firstTab } from "moot/panels/tabs.js";
 
 const TEXT_INTERVAL = 100; // minimum milliseconds between text updates
@@ -103,6 +103,7 @@ class Page {
   draw(time) {
     const { model, player, pool } = this;
     this.isRequested = false;
+    this.isChanged ||= player.isPlaying; // also in the frame in which it stops
     player.advance(Math.min(0.1, (time - this.frameAt) / 1000));
     this.frameAt = time;
     this.now = player.time;
@@ -117,7 +118,9 @@ class Page {
     const timelineKey = `${model.records.length} ${this.layout} ${this.selected}`;
     if (!this.enlarged) this.timeline.draw({ ...this, from, to, end: player.end, key: timelineKey });
     const age = time - this.textAt;
-    if (age > TEXT_MAX_AGE || ((this.isChanged || player.isPlaying) && age > TEXT_INTERVAL)) this.renderText(time);
+    if (age > TEXT_MAX_AGE || (this.isChanged && age > TEXT_INTERVAL)) this.renderText(time);
+    else if (key !== this.key) renderStatus(this); // it must never contradict the matrix
+    this.key = key;
     const isPoolMoving = pool.isMoving && this.isShown("pool");
     if (player.live || player.isPlaying || player.zoomed || isPoolMoving || this.isChanged) {
       this.isRequested = true;

@@ -12,6 +12,7 @@ import {
   STATUSES,
   PAUSED,
   SUSPECT,
+  UNKNOWN,
   isAlive,
   statusText,
   sum,
@@ -32,7 +33,9 @@ export function explainPool(model, state, now) {
     const summary = `${running.length} of ${count(model.agents.length, "member")} running`;
     if (!model.values.byName.has(LEADER)) return { mark: "open", summary, details: "none reports a member list" };
     const leader = model.leaderAt(now);
-    if (leader === undefined) return { mark: "bad", summary: "No majority names a running leader", details: summary };
+    if (!running.includes(leader)) {
+      return { mark: "bad", summary: "No majority names a running leader", details: summary };
+    }
     const namesLeader = (agent) => model.namedAgents.get(model.values.at(agent, LEADER, now)) === leader;
     const votes = running.filter(namesLeader).length;
     const details = `named by ${votes} of ${count(running.length, "running member")}`;
@@ -40,13 +43,28 @@ export function explainPool(model, state, now) {
   }
   if (!byView.length) return explainNoView(model, state);
   const { pools, stale } = model.agreementAt(now);
-  if (pools === 1) return stale.length ? explainStale(model, stale) : explainAgreement(model, state, byView.flat());
+  if (pools === 1 && areViewsRight(model, state, byView.flat())) {
+    return stale.length ? explainStale(model, stale) : explainAgreement(model, state, byView.flat());
+  }
   if (byView.length === 1) return explainSameView(model, state, now, byView[0]);
   const split = (explain) => withStale(model, stale, explain(model, state, byView));
   const arePools = pools === byView.length;
   if (arePools && areSeparate(state, byView)) return split(explainSeparate);
   if (arePools && areSides(model, state, byView)) return split(explainSplit);
   return explainSpreading(model, state, now, byView.flat()) ?? explainDisagreement(model, now, byView);
+}
+
+// Whether these observers list exactly the running members as alive. The notes can lag some milliseconds behind the
+// views, which is long in a slow replay. A member without a view need not be listed, and an unknown process can run.
+function areViewsRight(model, state, observers) {
+  const running = new Set(observers.map((agent) => model.memberOf[agent]));
+  return model.members.every((member) => {
+    const all = observers.map((observer) => state.status(observer, member));
+    const codes = state.viewless[member] ? all.filter((code) => code !== NONE) : all;
+    const isKnown = !state.viewless[member] && state.processes[member] !== UNKNOWN;
+    const expected = isKnown ? running.has(member) : isAlive(codes[0]);
+    return codes.every((code) => isAlive(code) === expected);
+  });
 }
 
 function explainNoView(model, state) {
