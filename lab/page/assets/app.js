@@ -227,6 +227,7 @@ class Page {
 
   seek(time) {
     this.player.seek(time);
+    this.player.reveal();
     this.change();
   }
 

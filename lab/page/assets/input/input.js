@@ -143,8 +143,11 @@ function listenToMatrix(page) {
 function listenToTimeline(page) {
   const { timeline } = page;
   const { canvas } = timeline;
-  const seek = (event) =>
-    event.buttons === 1 && pointOf(event).x >= timeline.left - 8 && page.seek(timeline.timeAt(pointOf(event)));
+  const seek = (event) => {
+    if (event.buttons !== 1 || pointOf(event).x < timeline.left - 8) return;
+    page.player.seek(timeline.timeAt(pointOf(event))); // `page.seek` would scroll the timeline away under the pointer
+    page.change();
+  };
   canvas.addEventListener("pointerdown", (event) => {
     const agent = timeline.agentAt(pointOf(event));
     if (agent !== undefined) page.select(agent, event.shiftKey);

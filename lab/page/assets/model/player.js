@@ -6,6 +6,7 @@ const SPAN_MIN = 0.002;
 const LIVE_SPAN_MAX = 3600;
 const LIVE_SPAN = 60;
 const EMPTY_SPAN = 20; // the range for a new pool
+const AHEAD = 0.8; // the share of the range that lies after the cursor when the timeline has scrolled to it
 
 export class Player {
   constructor(model, { live }) {
@@ -54,21 +55,33 @@ export class Player {
     this.cursor += seconds * this.speed;
     if (this.replay && this.cursor >= this.replay.to) this.toEnd(this.live ? Infinity : this.replay.to);
     else if (this.cursor >= this.end) this.toEnd();
+    this.reveal();
   }
 
   toEnd(cursor = Infinity) {
-    if (this.replay) this.zoom();
-    Object.assign(this, { cursor, isPlaying: false, speed: 1, replay: null });
+    this.leaveReplay();
+    Object.assign(this, { cursor, isPlaying: false, speed: 1 });
     if (cursor === Infinity) Object.assign(this, { right: Infinity, replayed: null });
   }
 
   seek(time) {
     this.isPlaying = false;
-    if (this.replay && (time < this.replay.from || time > this.replay.to)) {
-      this.zoom();
-      this.replay = null;
-    }
     this.cursor = time >= this.end ? Infinity : Math.max(0, time);
+    if (this.replay && (this.cursor < this.replay.from || this.cursor > this.replay.to)) this.leaveReplay();
+  }
+
+  // A replay has its own range and its own speed.
+  leaveReplay() {
+    if (!this.replay) return;
+    this.zoom();
+    Object.assign(this, { replay: null, speed: 1 });
+  }
+
+  // Scroll the timeline if the cursor is outside it.
+  reveal() {
+    const { from, to } = this.wantedRange();
+    if (this.isAtEnd) this.right = Infinity;
+    else if (this.time < from || this.time > to) this.right = this.time + this.span * AHEAD;
   }
 
   // Whether time is advancing, at the end of a live history or in a replay.
@@ -79,6 +92,7 @@ export class Player {
   toggle() {
     this.isPlaying = !this.isMoving;
     if (this.isAtEnd) this.cursor = this.live ? this.end : 0;
+    this.reveal();
   }
 
   changeSpeed(factor) {
@@ -126,7 +140,7 @@ export class Player {
     const { to } = this.wantedRange();
     const widest = Math.max(this.end, this.live ? LIVE_SPAN_MAX : 0.1);
     const span = Math.min(widest, Math.max(SPAN_MIN, this.span * factor));
-    this.replay = null;
+    this.leaveReplay();
     const right = time + (to - time) * (span / this.span);
     this.span = span;
     this.right = this.live && this.isAtEnd ? Infinity : Math.max(this.span, right);
