@@ -4,11 +4,12 @@ from pathlib import Path
 
 import pytest
 
+from moot.lab.language.scenario import Expect
 from moot.lab.report.report import write_report
 from tests.lab.page.pages import button, click, recorded, shows, until
-from tests.lab.report.test_report import failed_run
+from tests.lab.report.test_report import failed_run, ran
 from tests.support.chromium import Chromium
-from tests.support.runs import crash, history
+from tests.support.runs import crash, history, saw
 
 pytestmark = pytest.mark.slow
 IS_IN_SIGHT = """
@@ -44,3 +45,30 @@ async def test_slow_motion_ends_with_its_replay(browser: Chromium, tmp_path: Pat
         await shows(browser, "#player", "Freeze")
         await browser.run("page.player.cursor = 50; page.draw(page.textAt + 1)")
         await shows(browser, "#player", "Play")
+
+
+async def test_the_lane_has_each_status_of_a_missed_detection(browser: Chromium, tmp_path: Path) -> None:
+    noticed = [saw(15, "a", "c", "failed"), saw(35, "b", "c", "suspect"), saw(50, "b", "c", "failed")]
+    result = ran(history(crash(10, "c"), noticed), Expect(check="detection", parameters={"within": 30.0}))
+    drawn = """
+        const { drawViolation } = await import("moot/draw/violation.js");
+        const { colours } = await import("moot/draw/paint.js");
+        const { STATUSES } = await import("moot/model/state.js");
+        const [c, bars, texts] = [document.createElement("canvas").getContext("2d"), [], []];
+        c.fillText = (text) => texts.push(text);
+        c.fillRect = (x, _, width) => {
+            const status = STATUSES[colours().pattern.indexOf(c.lastFill)];
+            const times = [x, x + width].map((x) => Math.round(page.timeline.timeAt({ x })));
+            if (status && c.globalAlpha === 1) bars.push([status, ...times]);
+        };
+        Object.defineProperty(c, "fillStyle", { set: (fill) => { c.lastFill = fill; } });
+        drawViolation(c, page.timeline, page.model, page.violation, 100, 0);
+        return [texts.at(-1), bars];
+    """
+    await browser.size(1280, 800)
+    await browser.open(write_report([result], tmp_path).as_uri())
+    await until(browser, "window.page?.timeline.to === 100")
+    assert await browser.run(drawn) == ["c: alive, then suspect", [["alive", 10, 35], ["suspect", 35, 50]]]
+    await browser.run("page.player.scale(0.25, 0); page.change()")
+    await until(browser, "page.timeline.to === 25")
+    assert await browser.run(drawn) == ["c: alive", [["alive", 10, 25]]]

@@ -19,7 +19,9 @@ export function drawViolation(c, timeline, model, violation, end, top) {
   c.font = font(12, 650);
   const label = fitText(c, `${model.label(cell.observer)}'s view`, timeline.left - 14);
   drawText(c, label, timeline.left - 10, y + LANE / 2, bad, { align: "right" });
+  c.globalAlpha = MUTED;
   drawStatuses(c, timeline, violation.changes, end, y);
+  c.globalAlpha = 1;
   drawWrongPeriod(c, timeline, model, violation, end, y);
   return y + LANE + 6;
 }
@@ -32,28 +34,25 @@ export function drawViolationLine(c, timeline, { at }, top, bottom) {
 }
 
 function drawStatuses(c, timeline, changes, end, y) {
-  c.globalAlpha = MUTED;
   changes.forEach(({ at, code }, index) => {
     const left = timeline.x(Math.min(at, end));
     c.fillStyle = colours().pattern[code];
     c.fillRect(left, y, timeline.x(Math.min(changes[index + 1]?.at ?? end, end)) - left, LANE);
   });
-  c.globalAlpha = 1;
 }
 
-function drawWrongPeriod(c, timeline, model, { at, since, until, cell, changes, stale }, end, y) {
+function drawWrongPeriod(c, timeline, model, { since, until, cell, changes, stale }, end, y) {
   if (until < timeline.from || since > end) return;
-  const { bad, card, text, pattern, font } = colours();
-  const code = changes[lastBefore(changes, at)]?.code ?? NONE;
+  const { bad, card, text, font } = colours();
+  const shown = changesWithin(changes, Math.max(since, timeline.from), Math.min(until, end));
   const left = timeline.x(since);
   const width = Math.max(4, timeline.x(Math.min(until, end)) - left);
-  c.fillStyle = pattern[code];
-  c.fillRect(left, y, width, LANE);
+  drawStatuses(c, timeline, shown, Math.min(until, end), y);
   c.lineWidth = 2.5;
   c.strokeStyle = bad;
   c.strokeRect(left, y, width, LANE);
   c.font = font(12, 650);
-  const words = `${model.label(cell.subject)}: ${stale ? `stale ${stale}` : statusText(code)}`;
+  const words = `${model.label(cell.subject)}: ${stale ? `stale ${stale}` : describeChanges(shown)}`;
   const needed = c.measureText(words).width + 12;
   const [inside, before, after] = [left + 4, left - needed - 4, left + width + 4];
   const isVisible = (x) => x > timeline.left && x + needed < timeline.width;
@@ -62,4 +61,16 @@ function drawWrongPeriod(c, timeline, model, { at, since, until, cell, changes, 
   c.fillStyle = card;
   c.fillRect(x, y + 4, needed, LANE - 8);
   drawText(c, words, x + 6, y + LANE / 2 + 0.5, text, { align: "left" });
+}
+
+// The status at `from`, and each change of it before `to`. A wrong entry can be alive at first, and suspect later.
+function changesWithin(changes, from, to) {
+  const first = { at: from, code: changes[lastBefore(changes, from)]?.code ?? NONE };
+  const within = [first, ...changes.filter(({ at }) => from < at && at < to)];
+  return within.filter(({ code }, index) => code !== within[index - 1]?.code);
+}
+
+function describeChanges(changes) {
+  const statuses = new Set(changes.map(({ code }) => statusText(code)));
+  return [...statuses].join(statuses.size === changes.length ? ", then " : " or ");
 }
