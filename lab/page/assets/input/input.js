@@ -53,18 +53,23 @@ function ignoreRepeats() {
   ignore("keydown", (event) => event.repeat && (event.key === "Enter" || isShortcut(event)));
 }
 
-let digits = ""; // the member number typed so far
-let typedAt = 0;
+let typed = null; // the member number typed so far, and the selections before and after it
 
 function selectByNumber(page, { code, key, shiftKey, timeStamp }) {
   // with Shift, `key` is a symbol instead of the digit
   const digit = /^(?:Digit|Numpad)(\d)$/.exec(code)?.[1] ?? /^\d$/.exec(key)?.[0];
   if (digit === undefined || SYMBOLS.includes(key)) return false;
   const { agents } = page.model;
-  digits = timeStamp - typedAt < DIGITS_TIME && digits + digit <= agents.length ? digits + digit : digit;
-  typedAt = timeStamp;
+  const isNext = typed?.after === page.selected && typed.shiftKey === shiftKey && timeStamp - typed.at < DIGITS_TIME;
+  let digits = digit;
+  if (isNext && typed.digits + digit <= agents.length) {
+    digits = typed.digits + digit;
+    page.selected = typed.before; // the first digit did not mean a member
+  }
+  const before = page.selected;
   if (digits === "0") page.toEnd();
   else if (digits <= agents.length) page.select(agents[digits - 1], shiftKey);
+  typed = { digits, shiftKey, at: timeStamp, before, after: page.selected };
   return true;
 }
 
