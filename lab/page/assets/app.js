@@ -146,7 +146,7 @@ class Page {
   }
 
   showError(error, note = "") {
-    Object.assign(this, { error: error.trim(), note });
+    Object.assign(this, { error: error.trim(), note, errorAt: performance.now() });
     this.change();
   }
 

@@ -95,6 +95,13 @@ async def test_errors_appear_and_the_page_is_live_only_while_the_cluster_respond
         finally:
             os.kill(supervisor, signal.SIGCONT)
         await shows(browser, "#player", "Live")
+
+        await browser.call("Network.setBlockedURLs", urls=["*/v1/ui/do*"])
+        await enter(browser, "heal")
+        await shows(browser, "#player .error", "The page's server does not respond")
+        await browser.call("Network.setBlockedURLs", urls=[])
+        await until(browser, "!document.querySelector('#player .error')")
+
         await trio.to_thread.run_sync(cluster.stop, 5.0)
         await shows(browser, ".faults", "The cluster has ended")
         assert "Live" not in await text(browser, "#player")

@@ -1,11 +1,13 @@
 // The requests of a live page. `ask` and `follow` show their errors.
 import { download } from "moot/input/storage.js";
+import { NO_RESPONSE } from "moot/model/source.js";
 import { UNKNOWN } from "moot/model/state.js";
 
 const LOG_MAX = 20_000; // characters
 const QUIET = 0.5; // seconds without records, after which late ones are sorted in
 const REORDER_MAX = 50_000; // records; more would take too long to sort
 const SILENCE_MAX = 5000; // milliseconds; the server sends its time once a second
+const READING_TIME = 3000; // milliseconds for which a failed request is shown, even if the server responds again
 
 // Add new records to the page as they arrive. The page is live only while it hears from the server.
 export async function follow(page) {
@@ -20,6 +22,7 @@ export async function follow(page) {
     timer = setTimeout(onSilence, SILENCE_MAX);
     player.live = true;
     player.syncClock(now);
+    if (page.error === NO_RESPONSE && performance.now() - page.errorAt > READING_TIME) page.showError("");
     page.change();
   };
   const onRecords = (records) => {

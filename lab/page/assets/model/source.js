@@ -1,5 +1,6 @@
 // Source: loads the history, either embedded in the page or from a server, and sends operations.
 
+export const NO_RESPONSE = "The page's server does not respond.";
 const RETRY_SECONDS = 1;
 const TOKEN = /^#[0-9a-f]{32}$/;
 
@@ -29,7 +30,7 @@ export class Source {
     const headers = { "X-Moot-Token": sessionStorage.getItem("token") || "", "Content-Type": "application/json" };
     const options = { headers, method: body ? "POST" : "GET", body: JSON.stringify(body) };
     const response = await fetch(`/v1/ui/${path}?${new URLSearchParams(query)}`, options).catch(() => {
-      throw new TypeError("The page's server does not respond.");
+      throw new TypeError(NO_RESPONSE);
     });
     if (!response.ok) throw new Error((await response.text()).trim() || `HTTP ${response.status}`);
     return response;
