@@ -41,9 +41,9 @@ async def test_slow_motion_ends_with_its_replay(browser: Chromium, tmp_path: Pat
         for move, is_slow in moves.items():
             script = f"page.replay(50, 50.005); page.player.{move}; return page.player.speed < 1"
             assert await browser.run(script) is is_slow, move
-        await browser.run("page.textAt = page.frameAt = performance.now(); page.seek(49.9); page.play()")
+        await browser.run("page.seek(0); page.play()")
         await shows(browser, "#player", "Freeze")
-        await browser.run("page.player.cursor = 50; page.draw(page.textAt + 1)")
+        await browser.run("page.player.cursor = 100; page.draw(page.textAt + 1)")  # it ends between two texts
         await shows(browser, "#player", "Play")
 
 
@@ -62,7 +62,7 @@ async def test_the_lane_has_each_status_of_a_missed_detection(browser: Chromium,
             if (status && c.globalAlpha === 1) bars.push([status, ...times]);
         };
         Object.defineProperty(c, "fillStyle", { set: (fill) => { c.lastFill = fill; } });
-        drawViolation(c, page.timeline, page.model, page.violation, 100, 0);
+        drawViolation(c, page.timeline, page.model, page.violation, page.timeline.to, 0);
         return [texts.at(-1), bars];
     """
     await browser.size(1280, 800)
