@@ -6,8 +6,9 @@ import re
 import string
 from bisect import bisect
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from itertools import islice
 from math import inf
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -17,7 +18,7 @@ import click
 from moot.common.text import count, natural, printable
 from moot.lab.checks.verdicts import Evidence
 from moot.lab.history.history import History
-from moot.lab.history.records import Command, Life, Seen, Value
+from moot.lab.history.records import EXITS, Command, Life, Seen, Value
 from moot.lab.processes.logs import LOG_MAX, read_newest
 from moot.lab.world.values import ID
 
@@ -36,6 +37,11 @@ NEARBY_MAX: Final = 10
 """How many lines are quoted on each side of a moment."""
 STAMP_WITHIN: Final = 80
 """A time that comes after this many characters is part of the message."""
+ZONE_STEP: Final = 15 * 60
+ZONES_APART_MAX: Final = 26 * 3600
+"""Two time zones differ by a multiple of `ZONE_STEP` seconds, and by at most this many."""
+ZONE_LINES_MAX: Final = 200
+"""How many lines of a log are searched for a stamp that reveals its time zone."""
 CUT: Final = " ..."
 """Marks the end of a text that was shortened."""
 _WORD_CHARACTERS: Final = f"{string.ascii_letters}{string.digits}+/=_.-"
@@ -56,14 +62,15 @@ class LogLine(NamedTuple):
 class _Stamp(NamedTuple):
     text: str
     time: float
-    """A Unix time."""
+    """A Unix time. A stamp without a zone is read as local time."""
+    has_zone: bool
 
 
-def log_records(began: float, logs: Mapping[str, Path]) -> list[str]:
-    """The ends of the logs as JSON lines for the page, in time order. `began` is as in `History`."""
+def log_records(history: History, logs: Mapping[str, Path]) -> list[str]:
+    """The ends of the logs as JSON lines for the page, in time order."""
     lines: list[LogLine] = []
     for agent, path in logs.items():
-        lines += deque(_read(agent, path, began), LINES_MAX // len(logs))
+        lines += deque(_read(agent, path, history), LINES_MAX // len(logs))
     return [json.dumps({"t": "log", **line._asdict()}) for line in sorted(lines, key=lambda line: line.at)]
 
 
@@ -85,7 +92,7 @@ def mentions(history: History, logs: Mapping[str, Path], evidence: Evidence | No
     alike: dict[tuple[int, str], list[LogLine]] = {}
     for agent, path in logs.items():
         firsts: dict[tuple[int, str], LogLine] = {}
-        for line in _read(agent, path, history.began):
+        for line in _read(agent, path, history):
             is_in_period = line.has_stamp and since <= line.at <= evidence.at
             if is_in_period and len(firsts) < KINDS_MAX and naming.search(line.text):
                 firsts.setdefault((bisect(operations, line.at), re.sub(r"\d+", "", line.text)), line)
@@ -96,27 +103,57 @@ def mentions(history: History, logs: Mapping[str, Path], evidence: Evidence | No
     return sorted(map(_merged, nearest))
 
 
-def lines_around(moment: float, agent: str, path: Path, began: float) -> list[LogLine]:
+def lines_around(moment: float, agent: str, path: Path, history: History) -> list[LogLine]:
     """The lines that an agent wrote just before and after a moment, whichever members they name."""
-    lines = [line for line in _read(agent, path, began) if line.has_stamp and abs(line.at - moment) <= NEARBY]
+    lines = [line for line in _read(agent, path, history) if line.has_stamp and abs(line.at - moment) <= NEARBY]
     middle = bisect(lines, moment, key=lambda line: line.at)
     return lines[max(0, middle - NEARBY_MAX) : middle + NEARBY_MAX]
 
 
-def _read(agent: str, path: Path, began: float) -> Iterator[LogLine]:
+def _read(agent: str, path: Path, history: History) -> Iterator[LogLine]:
+    log = read_newest(path, 0, LOG_MAX)
+    lines = log.data.splitlines()
+    start, end = _lifetime(history, agent)
+    # A program logs its start. One that has overflowed its log writes so often that its last line is recent.
+    known, nearest = (end, reversed(lines)) if log.skipped else (start, iter(lines))
+    zone_shift = _zone_shift(nearest, history.began + known)
     at = 0.0
-    for line in read_newest(path, 0, LOG_MAX).data.splitlines():
-        # Escaped colours and tabs would stick to the next word, which the filter for secrets then misses.
-        text = click.unstyle(shortened(line[: 4 * LINE_LENGTH_MAX].decode(errors="replace"), LINE_LENGTH_MAX))
-        text = text.replace("\t", " ").strip()
+    for text in map(_text_of, lines):
         if stamp := _stamp_of(text):
             text = text.removeprefix(stamp.text).lstrip()
-            if not at - 1 < stamp.time - began < at:  # some lines of a log may have only whole seconds
-                at = stamp.time - began
+            stamped = stamp.time - history.began - (0 if stamp.has_zone else zone_shift)
+            if not at - 1 < stamped < at:  # some lines of a log may have only whole seconds
+                at = stamped
         if text:
             yield LogLine(
                 round(at, 3), agent, shortened(printable(text), LINE_LENGTH_MAX), has_stamp=stamp is not None
             )
+
+
+def _text_of(line: bytes) -> str:
+    # Escaped colours and tabs would stick to the next word, which the filter for secrets then misses.
+    text = click.unstyle(shortened(line[: 4 * LINE_LENGTH_MAX].decode(errors="replace"), LINE_LENGTH_MAX))
+    return text.replace("\t", " ").strip()
+
+
+def _lifetime(history: History, agent: str) -> tuple[float, float]:
+    """When an agent first started, and when it last ran."""
+    lives = [life for life in history.of(Life) if life.agent == agent]
+    last = lives if lives and lives[-1].what in EXITS else history.records
+    return lives[0].at if lives else 0.0, last[-1].at if last else 0.0
+
+
+def _zone_shift(lines: Iterable[bytes], written: float) -> int:
+    """How many seconds a log's zone is ahead of the local one, if the first line was written near this Unix time.
+
+    Serf and Valkey name no zone in their stamps, and a report may come from another machine.
+    """
+    for stamp in map(_stamp_of, map(_text_of, islice(lines, ZONE_LINES_MAX))):
+        if stamp and not stamp.has_zone:
+            shift = round((stamp.time - written) / ZONE_STEP) * ZONE_STEP
+            if abs(shift) <= ZONES_APART_MAX:  # or it is another date, such as that of the build
+                return shift
+    return 0
 
 
 def shortened(text: str, limit: int) -> str:
@@ -130,9 +167,11 @@ def shortened(text: str, limit: int) -> str:
 def _stamp_of(line: str) -> _Stamp | None:
     with suppress(ValueError, OverflowError):  # an impossible date counts as no date
         if found := _ISO_STAMP.search(line, endpos=STAMP_WITHIN):
-            return _Stamp(found[0], datetime.datetime.fromisoformat(found[0].replace("/", "-")).timestamp())
+            time = datetime.datetime.fromisoformat(found[0].replace("/", "-"))
+            return _Stamp(found[0], time.timestamp(), has_zone=time.tzinfo is not None)
         if found := _REDIS_STAMP.search(line, endpos=STAMP_WITHIN):
-            return _Stamp(found[0], datetime.datetime.strptime(found[0], "%d %b %Y %H:%M:%S.%f").timestamp())
+            time = datetime.datetime.strptime(found[0], "%d %b %Y %H:%M:%S.%f")
+            return _Stamp(found[0], time.timestamp(), has_zone=False)
     return None
 
 

@@ -79,7 +79,7 @@ class Reported(NamedTuple):
 def _observer_log(result: Result, violation: Violation | None) -> list[LogLine]:
     if violation is None or not violation.is_view or (observer := violation.members[0]) not in result.logs:
         return []
-    return lines_around(violation.since, observer, result.logs[observer], result.history.began)
+    return lines_around(violation.since, observer, result.logs[observer], result.history)
 
 
 def setup_of(history: History) -> list[tuple[str, str]]:
