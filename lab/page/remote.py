@@ -1,7 +1,7 @@
 """Lets the live page show moot, Nomad and Consul agents that are not part of a local cluster."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from moot.common.credentials import redacted
 from moot.common.errors import ConfigError
-from moot.common.text import address_of
+from moot.common.text import address_of, printable
 from moot.http.client.api import ApiClient, ApiError, EventFollower, Unreachable
 from moot.http.client.inspection import MemberList, is_only_client, member_list
 from moot.http.schema import Event, EventKind, EventMember, MemberView
@@ -37,17 +37,28 @@ class _Source(NamedTuple):
     is_relay: bool
 
 
+class _Identity(NamedTuple):
+    """What tells two agents apart. Agents behind tunnels can have the same gossip address, but not the same id."""
+
+    name: str
+    gossip_address: str = ""
+    id: str = ""
+
+
 class RemotePool:
     """Follows agents with GET requests. This reveals their views, but not their processes or faults.
 
     All agents are polled, which shows whether they respond. moot's servers also stream their events. The suspicions
-    and short-lived changes of other agents are not visible. `names` are the members that the page lists first.
+    and short-lived changes of other agents are not visible.
+
+    `lists` has the member list of each address that has already responded. The page lists these observers first.
+    Raises ConfigError if two of them are different agents with one name.
 
     In the records, a start means that a member's view has become available, and an exit that it no longer is:
     `ENDED` if the member itself has stopped responding, and `LEFT` if a client agent had only passed its view on.
     """
 
-    def __init__(self, addresses: Sequence[str], names: Sequence[str]) -> None:
+    def __init__(self, addresses: Sequence[str], lists: Mapping[str, MemberList]) -> None:
         self._addresses = list(dict.fromkeys(addresses))
         self._records = RecentRecords()
         self._sources: dict[str, _Source] = {}
@@ -56,11 +67,40 @@ class RemotePool:
         """The latest entries of each of these observers."""
         self._silent: dict[str, str] = {}
         """A sentence for each address that does not respond."""
-        header = {"scenario": "", "remote": True, "names": list(names)}
-        self.handlers = records_handlers(self._records, lambda: header | {"silent": list(self._silent.values())})
+        self._partial: dict[str, str] = {}
+        """A sentence for each address whose last list may have lacked members."""
+        self._identities: dict[str, _Identity] = {}
+        """The observer at each address, when it last responded."""
+        for address, listed in lists.items():
+            self._admit(address, listed)
+        self._names = [listed.observer for listed in lists.values()]
+        self.handlers = records_handlers(self._records, self._header)
         self._in_thread = partial(
             trio.to_thread.run_sync, abandon_on_cancel=True, limiter=trio.CapacityLimiter(math.inf)
         )
+
+    def _header(self) -> dict[str, object]:
+        notices = {"silent": list(self._silent.values()), "partial": list(self._partial.values())}
+        return {"scenario": "", "remote": True, "names": self._names, **notices}
+
+    def _admit(self, address: str, listed: MemberList) -> None:
+        """Note whose list an address has returned, and whether it is whole. Raises ConfigError for a namesake.
+
+        Records know an agent only by its name. An address keeps its name while it does not respond, and also if its
+        agent returns with another identity.
+        """
+        identity = _identity_of(listed)
+        holders = [other for other, known in self._identities.items() if known.name == identity.name]
+        if holders and address not in holders and identity not in self._identities.values():
+            raise ConfigError(
+                f"{redacted(address)} and {redacted(holders[0])} lead to different agents that are both named "
+                f"{printable(identity.name)}; follow each with its own `moot ui`"
+            )
+        self._identities[address] = identity
+        if listed.hidden == "":
+            self._partial.pop(address, None)
+        else:
+            self._partial[address] = f"{redacted(address)}: {describe_hidden(listed.hidden)}"
 
     async def run(self) -> None:
         """Follow all agents until the task is cancelled."""
@@ -88,6 +128,7 @@ class RemotePool:
             async with trio.open_nursery() as nursery:
                 while True:
                     listed = await self._in_thread(member_list, client)
+                    self._admit(address, listed)
                     self._silent.pop(address, None)
                     if observer != listed.observer:  # a client can switch to another server
                         self._record_loss(observer, source)
@@ -154,6 +195,20 @@ class RemotePool:
         if view is not None and view.get(entry.subject) != entry:
             view[entry.subject] = entry
             self._records.add(replace(entry, at=self._records.now()))
+
+
+def describe_hidden(evidence: str | None) -> str:
+    """A warning about a list that Consul has filtered, or may have. `evidence` is `MemberList.hidden`."""
+    if evidence is None:
+        return "the token may not be able to read all members; give it `agent:read`, so that moot can count them"
+    return f"the token may read only some of the members: {evidence}"
+
+
+def _identity_of(listed: MemberList) -> _Identity:
+    for row in listed.members:
+        if row["Name"] == listed.observer:
+            return _Identity(listed.observer, address_of(row), row["Tags"].get("id", ""))
+    return _Identity(listed.observer)
 
 
 def _entry_of(observer: str, member: MemberView | EventMember, is_suspect: bool) -> Seen:

@@ -8,7 +8,10 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
+from moot.http.messages import Response
 from tests.conftest import require_tool
+from tests.http.servers import serving
+from tests.http.test_inspection import CONSUL, ROW, Api
 from tests.lab.page.pages import shows, text, until
 from tests.support.agents import do, reach, run_cluster
 from tests.support.chromium import Chromium
@@ -18,11 +21,13 @@ pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("own_s
 
 
 @asynccontextmanager
-async def following(browser: Chromium, *urls: str) -> AsyncIterator[None]:
+async def following(browser: Chromium, *urls: str, warning: str = "") -> AsyncIterator[None]:
     with Piped(*MOOT, "ui", *(f"--address={url}" for url in urls), "--json") as process:
         await browser.open(json.loads(await trio.to_thread.run_sync(process.stdout.readline))["url"])
         yield
-        assert process.finish(signal.SIGINT)[0] == 0
+        code, errors = process.finish(signal.SIGINT)
+        assert code == 0
+        assert warning in errors
 
 
 async def test_an_agent_that_does_not_respond_is_not_an_outage(browser: Chromium) -> None:
@@ -101,3 +106,48 @@ async def test_real_consul(browser: Chromium) -> None:
             await browser.key("2")
             await shows(browser, "#member", f"{server.member} lists it as failed")
             await shows(browser, "#member", "first back up each server")
+
+
+def consul(name: str, *members: str, port: int = 1, total: int = 0) -> dict[str, object]:
+    """The responses of a Consul agent that lists these members as alive, and knows of `total` members."""
+    stats = {"serf_lan": {"members": str(total or len(members)), "failed": "1"}}
+    return CONSUL | {
+        "/v1/agent/members": [ROW | {"Name": member, "Port": port, "Status": 1} for member in members],
+        "/v1/agent/self": {"Config": {"NodeName": name, "Datacenter": "dc1"}, "Stats": stats},
+    }
+
+
+async def test_a_list_that_acls_may_have_filtered_gets_no_tick(browser: Chromium) -> None:
+    api = Api(consul("a", "a", total=2))
+    async with serving(api) as live, following(browser, f"http://{live.address}", warning="read only some"):
+        await shows(browser, ".faults", "the agent counts 2 members, 1 of them failed, but lists 1")
+        await shows(browser, ".verdict", "The view of a")
+        assert await text(browser, ".verdict") == "… The view of a 1 alive, of those that the token may read"
+        api.bodies = consul("a", "a")
+        await until(browser, "document.querySelector('.mark.good') && !document.querySelector('.fault')")
+        api.bodies = consul("a", "a") | {"/v1/agent/self": Response(status=403)}
+        await shows(browser, ".faults", "agent:read")
+        assert await text(browser, ".verdict .mark") == "…"
+
+
+async def test_two_agents_with_one_name_are_refused(browser: Chromium) -> None:
+    first, second = Api(consul("a", "a")), Api(consul("a", "a", port=2))
+    async with serving(first) as one, serving(second) as other:
+        urls = f"http://{one.address}", f"http://{other.address}"
+        with Piped(*MOOT, "ui", *(f"--address={url}" for url in urls)) as process:
+            code, errors = await trio.to_thread.run_sync(process.finish)
+        assert code == 1
+        assert f"{urls[1]} and {urls[0]} lead to different agents that are both named a" in errors
+
+        second.bodies = consul("b", "b")
+        async with following(browser, *urls):
+            await until(browser, "page.state?.observersByView().length === 2")
+            first.bodies = {}
+            await shows(browser, "#news", "a has stopped responding")
+            second.bodies = consul("a", "a", port=2)
+            await shows(browser, ".faults", "both named a")
+            await shows(browser, ".verdict", "No followed agent responds")
+            first.bodies = consul("a", "a", port=3)  # it has returned with another gossip address
+            await shows(browser, ".verdict", "The view of a")
+            second.bodies = first.bodies  # now both addresses lead to one agent
+            await until(browser, "!document.querySelector('.fault')")

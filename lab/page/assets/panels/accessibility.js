@@ -9,7 +9,7 @@ const ROWS_MAX = 8;
 export function readAloud(page) {
   const { model, state, now, player } = page;
   if (page.header.error) return;
-  const { summary, details } = explainPool(model, state, now);
+  const { summary, details } = explainPool(model, state, now, page.header.partial);
   const text = `${summary}. ${details}`;
   const announced = document.getElementById("announced"); // a live region: changes are announced immediately
   if (announced.textContent !== text) announced.textContent = text;

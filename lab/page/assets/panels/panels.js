@@ -51,7 +51,7 @@ function headline({ mark, summary, details, link }) {
 function statusLine(page) {
   const { header, model, state, now } = page;
   if (header.error) return failure(page);
-  const { mark, summary, details, offer } = explainPool(model, state, now);
+  const { mark, summary, details, offer } = explainPool(model, state, now, header.partial);
   const scenario = header.scenario === "moot" ? "" : printable(header.scenario); // omit the default cluster name
   const names = new Set(model.capabilities.filter(Boolean).map(({ program }) => program));
   const programs = [...names].map((program) => programWithVersion(header, program));
@@ -77,7 +77,7 @@ function statusLine(page) {
 
 // What the page cannot see at the moment. It cannot tell a server that has ended from a broken connection.
 function notices({ header, player }) {
-  if (!header.live || player.live) return header.silent ?? [];
+  if (!header.live || player.live) return [...(header.silent ?? []), ...(header.partial ?? [])];
   const cause = header.remote ? "moot ui has stopped" : "The cluster has ended";
   return [`${cause}, or does not respond. This is the last known state.`];
 }

@@ -25,8 +25,15 @@ const STALE_MAX = 2; // members with stale entries to describe; fewer than STALE
 const CHANGES = { paused: "was paused", killed: "was killed", left: "left" };
 
 // Returns a mark ("good", "bad", or "open" while unsettled), a summary, details, and an optional remedy.
-// The summary says that agents agree only if the goal `agreed` is reached.
-export function explainPool(model, state, now) {
+// The summary says that agents agree only if the goal `agreed` is reached. `partial` has a warning for each list
+// that ACLs may have filtered.
+export function explainPool(model, state, now, partial = []) {
+  const explanation = explainViews(model, state, now);
+  if (explanation.mark !== "good" || !partial.length) return explanation;
+  return { ...explanation, mark: "open", details: `${explanation.details}, of those that the token may read` };
+}
+
+function explainViews(model, state, now) {
   const byView = state.observersByView();
   const running = model.agents.filter((agent) => state.processes[agent] === RUNNING);
   if (!byView.length && running.length) {
