@@ -14,7 +14,8 @@ import { violationOf, wrongCell } from "moot/model/violation.js";
 import { readAloud } from "moot/panels/accessibility.js";
 import { SECTIONS_MAX, scrollActivity } from "moot/panels/activity.js";
 import { showChecks } from "moot/panels/checks.js";
-import { keysDialog, renderPanels, renderStatus } from "moot/panels/panels.js";
+import { keysDialog, renderPanels } from "moot/panels/panels.js";
+import { explainPool } from "moot/panels/status.js";
 import { arrangePanels, firstTab } from "moot/panels/tabs.js";
 
 const TEXT_INTERVAL = 100; // minimum milliseconds between text updates
@@ -118,8 +119,9 @@ class Page {
     const timelineKey = `${model.records.length} ${this.layout} ${this.selected}`;
     if (!this.enlarged) this.timeline.draw({ ...this, from, to, end: player.end, key: timelineKey });
     const age = time - this.textAt;
-    if (age > TEXT_MAX_AGE || (this.isChanged && age > TEXT_INTERVAL)) this.renderText(time);
-    else if (key !== this.key) renderStatus(this); // it must never contradict the matrix
+    const isDue = age > TEXT_MAX_AGE || (this.isChanged && age > TEXT_INTERVAL);
+    // The status line must not contradict the matrix, even for a few frames.
+    if (isDue || (key !== this.key && this.summarize() !== this.summary)) this.renderText(time);
     this.key = key;
     const isPoolMoving = pool.isMoving && this.isShown("pool");
     if (player.live || player.isPlaying || player.zoomed || isPoolMoving || this.isChanged) {
@@ -128,7 +130,12 @@ class Page {
     }
   }
 
+  summarize() {
+    return explainPool(this.model, this.state, this.now).summary;
+  }
+
   renderText(time) {
+    this.summary = this.summarize();
     this.textAt = time;
     this.isChanged = false;
     renderPanels(this);

@@ -17,6 +17,7 @@ const MARKS = { good: "✓", bad: "✗", open: "…" };
 
 export function renderPanels(page) {
   const panels = {
+    status: statusLine,
     tabs: tabBar,
     "pool-bar": poolBar,
     "views-bar": viewsBar,
@@ -30,12 +31,7 @@ export function renderPanels(page) {
     news: activity,
     logs: logPanel,
   };
-  renderStatus(page);
   for (const [id, panel] of Object.entries(panels)) render(panel(page), document.getElementById(id));
-}
-
-export function renderStatus(page) {
-  render(statusLine(page), document.getElementById("status"));
 }
 
 // A report's outcome; see `_lines` in report.py.
