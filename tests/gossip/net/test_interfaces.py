@@ -73,6 +73,14 @@ def test_a_wildcard_is_advertised_as_the_most_likely_address(configure: Configur
     assert advertised(None, WILDCARD) == Address.parse(expected, 7946)
 
 
+@pytest.mark.parametrize(
+    "name", ["nomad", "weave", "cilium_host", "tunl0", "vxlan.calico", "vxlan-v6.calico", "wireguard.cali"]
+)
+def test_the_interfaces_of_container_networks_come_last(configure: Configure, name: str) -> None:
+    configure(f"eth0 11.0.0.2/24 default, {name} 172.26.64.1/20, nomad-lan 10.0.0.2/24")
+    assert list(map(str, interfaces.usable_addresses())) == ["10.0.0.2", "11.0.0.2", "172.26.64.1"]
+
+
 def test_a_host_without_a_network_has_nothing_to_advertise(configure: Configure) -> None:
     configure("eth0 10.0.0.2/24 down, eth1 169.254.0.2/16")
     with pytest.raises(ConfigError, match="no address that other hosts can reach"):
