@@ -84,6 +84,11 @@ def test_the_remains_of_a_failed_template_or_mount_are_errors(create: Callable[[
         ("tsl { http = true }", "did you mean tls.http?"),
         ("acl { enable = true }", "did you mean acl.enabled?"),
         ("verify_https_client = true", "did you mean tls.verify_https_client?"),
+        ('gossip { encrypt = "KEY" }', "did you mean server.encrypt?"),
+        ('server { gossip_key = "KEY" }', "did you mean server.encrypt?"),
+        ('serf { key_file = "a" }', "did you mean server.encrypt?"),
+        ('auth { token = "t" }', "did you mean moot.token?"),
+        ("client { tls { http = true } }", "did you mean tls.http?"),
         ('server.encrypt = "KEY"', "write blocks instead of dots"),
     ],
 )
@@ -102,6 +107,8 @@ def test_a_near_miss_is_refused_with_the_right_spelling(text: str, hint: str) ->
         'keyring "aead" { active = true }',
         'acl { token_ttl = "30s", replication_token = "t" }',
         'encrypt_key = ""',
+        "client { tls { http = false } }",
+        'consul { token = "t", key_file = "k" }',
         '{"//encrypt": "a comment"}',
     ],
 )
@@ -110,10 +117,44 @@ def test_a_name_that_only_resembles_a_protection_is_a_warning(text: str) -> None
     assert notice.startswith("ignored settings")
 
 
-def test_a_misspelt_variable_is_refused_only_if_the_protection_is_missing() -> None:
-    with pytest.raises(ConfigError, match=r"unknown variable MOOT_ENCRYPT_KEY \(did you mean MOOT_ENCRYPT\?\)"):
-        loaded(MOOT_ENCRYPT_KEY=KEY)
-    assert loaded(MOOT_ENCRYPT_KEY=KEY, MOOT_ENCRYPT=KEY).server.encrypt == RAW_KEY
+@pytest.mark.parametrize(
+    ("wrong", "right"),
+    [
+        ("MOOT_ENCRYPT_KEY", "MOOT_ENCRYPT"),
+        ("MOOT_GOSSIP_KEY", "MOOT_ENCRYPT"),
+        ("MOOT_SERVER_GOSSIP_ENCRYPTION_KEY_FILE", "MOOT_ENCRYPT"),
+        ("MOOT_ACCESS_TOKEN", "MOOT_TOKEN"),
+        ("MOOT_API_KEY", "MOOT_TOKEN"),
+    ],
+)
+def test_a_misspelt_variable_is_refused_only_if_the_protection_is_missing(wrong: str, right: str) -> None:
+    with pytest.raises(ConfigError, match=rf"unknown variable {wrong} \(did you mean {right}\?\)"):
+        loaded(**{wrong: KEY})
+    config = loaded(**{wrong: KEY, right: KEY})
+    assert config.server.encrypt == RAW_KEY or config.moot.token == KEY
+
+
+@pytest.mark.parametrize("name", ["MOOT_SLACK_TOKEN", "MOOT_NOMAD_TOKEN", "MOOT_SSH_KEY", "MOOT_USE_TLS"])
+def test_a_users_own_variable_is_ignored(name: str) -> None:
+    assert loaded(**{name: "1"}).notices == []
+
+
+@pytest.mark.parametrize("service", ["MOOT", "MOOT_GOSSIP", "MOOT_API", "MOOT_TLS"])
+def test_the_variables_of_a_kubernetes_service_are_ignored(service: str) -> None:
+    variables = {
+        "SERVICE_HOST": "10.96.0.9",
+        "SERVICE_PORT": "4646",
+        "SERVICE_PORT_TLS": "4646",
+        "PORT": "tcp://10.96.0.9:4646",
+        "PORT_4646_TCP": "tcp://10.96.0.9:4646",
+        "PORT_4648_UDP_ADDR": "10.96.0.9",
+    }
+    assert loaded(**{f"{service}_{name}": text for name, text in variables.items()}).server.enabled
+
+
+def test_a_port_for_tls_is_not_mistaken_for_a_kubernetes_service() -> None:
+    with pytest.raises(ConfigError, match="unknown variable MOOT_TLS_PORT"):
+        loaded(MOOT_TLS_PORT="4646")
 
 
 @pytest.mark.parametrize(
