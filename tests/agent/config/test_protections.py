@@ -1,5 +1,6 @@
 """An agent has every protection that its configuration asks for, or it is refused."""
 
+import json
 from base64 import b64encode
 from collections.abc import Callable
 from pathlib import Path
@@ -7,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from moot.agent.config import Config
+from moot.agent.config.keys import VARIABLES, get_value, written_form
 from moot.agent.config.loading import load
 from moot.agent.config.tls import contexts_of
 from moot.cli.main import run
@@ -171,6 +173,22 @@ def test_a_port_for_tls_is_not_mistaken_for_a_kubernetes_service() -> None:
 def test_an_empty_secret_is_refused(text: str, environment: dict[str, str], error: str) -> None:
     with pytest.raises(ConfigError, match=error):
         loaded(text, **environment)
+
+
+@pytest.mark.parametrize("variable", ["MOOT_ENCRYPT", "MOOT_TOKEN", "MOOT_IPC_AUTH"])
+def test_a_shown_configuration_loads_only_with_its_secrets(variable: str) -> None:
+    key, config = VARIABLES[variable], loaded(MOOT_IPC_ADDR="127.0.0.1", **{variable: KEY})
+    shown = json.dumps(written_form(config))
+    with pytest.raises(ConfigError, match=rf"^1\.hcl: {key} was hidden by `moot config show`"):
+        loaded(shown)
+    again = loaded(shown, **{variable: KEY})
+    assert (get_value(again, key), again.notices) == (get_value(config, key), [])
+
+
+def test_a_shown_configuration_reads_its_secrets_from_their_files() -> None:
+    Path("secret").write_text(KEY)
+    config = loaded(json.dumps(written_form(loaded(MOOT_ENCRYPT_FILE="secret", MOOT_TOKEN_FILE="secret"))))
+    assert (config.server.encrypt, config.moot.token) == (RAW_KEY, KEY)
 
 
 def test_an_empty_option_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
