@@ -80,6 +80,15 @@ def is_nomad_server(tags: Mapping[str, str]) -> bool:
     return not _invalid_integers(tags)
 
 
+def region_of(member: Member) -> str | None:
+    """The region in a Nomad server's name, which is NODE.REGION. None for other members."""
+    tags = decode_tags(member.meta)
+    if not is_nomad_server(tags) or "." not in member.name:
+        return None
+    region = tags.get("region", "")  # it may have dots, but a simulated server has only the minimal tags
+    return region if member.name.endswith(f".{region}") else member.name.rpartition(".")[2]
+
+
 def _invalid_integers(tags: Mapping[str, str]) -> list[str]:
     """The names of the optional tags that Nomad would fail to read as integers."""
     return [key for key in _INTEGERS_IF_PRESENT if key in tags and not _INTEGER.fullmatch(tags[key])]
