@@ -21,7 +21,7 @@ from moot.gossip.serf.members import encode_tags
 from moot.gossip.wire.codec import ACK, ENCRYPT, PUSH_PULL
 from moot.gossip.wire.limits import STREAM_MAX
 from moot.gossip.wire.pack import pack
-from moot.gossip.wire.packet import compressed, label_header
+from moot.gossip.wire.packet import compound, compressed, label_header
 from moot.gossip.wire.stream import frame
 from moot.http.tls import TlsStream
 
@@ -225,6 +225,8 @@ def _udp() -> Iterator[PacketBurst]:
     yield PacketBurst("100 compressed packets made of msgpack extensions", label_header(WIRE.label) + compressed(ack))
     arrays = bytes([ACK]) + pack({"SeqNo": 1, "x": [[[[]] * 64] * 60] * 16})
     yield PacketBurst("100 packets of 64 KB made of empty arrays", label_header(WIRE.label) + arrays)
+    parts = compound(*[bytes([ACK]) + pack({"SeqNo": 1, "x": [[[]] * 56] * 4})] * 255)
+    yield PacketBurst("100 compound packets of 64 KB made of empty arrays", label_header(WIRE.label) + parts)
 
 
 ATTACKS: Final[Mapping[str, Callable[[], Iterator[Attack | PacketBurst]]]] = {

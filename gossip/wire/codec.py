@@ -28,7 +28,7 @@ from moot.gossip.messages.swim import (
 )
 from moot.gossip.wire.layout import Layout, address, node_name
 from moot.gossip.wire.limits import ERROR_TEXT_MAX, VERSIONS_MAX
-from moot.gossip.wire.pack import Fields, flag, octets, pack, text, u8, u32, unpack
+from moot.gossip.wire.pack import ContainerLimit, Fields, flag, octets, pack, text, u8, u32, unpack_first
 from moot.gossip.wire.serf_codec import decode_serf, encode_serf
 
 PING: Final = 0
@@ -90,17 +90,17 @@ MEMBER: Final = Layout(_member, Name=node_name, Addr=address, Meta=octets, Incar
 HEADER_KEYS: Final = (b"Nodes", b"UserStateLen", b"Join")
 
 
-def decode(data: bytes) -> PacketMessage | ErrorReply:
+def decode(data: bytes, limit: ContainerLimit | None = None) -> PacketMessage | ErrorReply:
     """Decode a message that starts with its type byte. Bytes after its structure are ignored. Raises WireError."""
     if not data:
         raise WireError("empty", "an empty message")
     kind = data[0]
     body = data[1:]
     if kind == USER:
-        return User(decode_serf(body), body)
+        return User(decode_serf(body, limit), body)
     if kind not in LAYOUTS:
         raise WireError("unsupported", f"message type {kind}")
-    return LAYOUTS[kind].read(unpack(body))
+    return LAYOUTS[kind].read(unpack_first(body, limit)[0])
 
 
 def encode(message: Message) -> bytes:

@@ -10,6 +10,8 @@ COMPOUND_MAX: Final = 255
 """Maximum number of parts in a compound message. The count is stored in one byte."""
 PARTS_MAX: Final = COMPOUND_MAX
 """Maximum number of messages in a packet, counting those in nested compounds (which real peers never send)."""
+CONTAINERS_PER_PART: Final = 2
+"""Number of maps and arrays that each part adds to its packet's limit. A query and a relay have two, others one."""
 REQUESTS_MAX: Final = 8
 """Maximum number of pings in a packet. Legitimate senders send one; answering many would amplify an attack."""
 PACKET_ERRORS_MAX: Final = 8

@@ -10,8 +10,9 @@ bytes again.
 
 For any input, decoding returns a value or raises WireError in linear time. The C decoder blocks all threads, and
 allocates each array, however deeply nested, as soon as it has read the header. Arrays are therefore limited to
-`ARRAY_MAX` elements, and the decoder must receive at most 64 KiB per call: use `unpack` for the contents of a packet,
-and `Cursor` to split larger input into small objects. The RPCs have long arrays, and use `unpack_large`.
+`ARRAY_MAX` elements, their number is limited, and the decoder must receive at most 64 KiB per call: use `unpack` for
+the contents of a packet, and `Cursor` to split larger input into small objects. The RPCs have long arrays, and use
+`unpack_large`.
 """
 
 from collections.abc import Callable, Generator, Mapping, Sequence
@@ -29,6 +30,10 @@ Slices: TypeAlias = Generator[None, None, T]
 
 ARRAY_MAX: Final = 64
 """Maximum length of an array within one object. Without a limit, a few bytes could cause a large allocation."""
+CONTAINERS_MAX: Final = 64
+"""Maximum number of maps, arrays and extensions in one object. Serf's and memberlist's messages have up to two."""
+UNCOUNTED_MAX: Final = 512
+"""Input of up to this many bytes, such as a ping, is decoded without that limit. Counting would cost more."""
 FIELDS_MAX: Final = 64
 """Maximum number of fields in a structure that a cursor reads. Real structures have up to 11."""
 OBJECT_MAX: Final = 16 * 1024
@@ -55,6 +60,28 @@ pack_typed: Final[Callable[[object], bytes]] = msgpack.Packer(
 """Encode a value for Serf's client RPC, which uses the newer types: str (including str8) and bin."""
 
 
+class ContainerLimit:
+    """Counts maps, arrays and extensions, which take a byte or three on the wire but are expensive to create.
+
+    Its methods are hooks for the decoder, and raise LimitExceeded above `count_max`. Several objects can share it.
+    """
+
+    __slots__ = ("_count", "count_max")
+
+    def __init__(self, count_max: int = CONTAINERS_MAX) -> None:
+        self.count_max = count_max
+        self._count = 0
+
+    def count(self, container: T) -> T:
+        self._count += 1
+        if self._count > self.count_max:
+            raise LimitExceeded("count", f"more than {self.count_max} maps, arrays and extensions")
+        return container
+
+    def skip_extension(self, code: int, content: bytes) -> object:
+        return self.count(_skip_extension(code, content))
+
+
 def unpack(data: bytes) -> object:
     """Decode the first object in `data` and ignore the rest, as memberlist does. Raises WireError."""
     return unpack_first(data)[0]
@@ -78,15 +105,7 @@ def unpack_large(data: bytes, containers_max: int) -> object:
     But an empty map takes one byte on the wire and 64 in memory, so the number of maps, arrays and extensions is
     limited. Timestamps, which are extensions that the decoder does not let us count, become floats.
     """
-    containers = 0
-
-    def count(container: T) -> T:
-        nonlocal containers
-        containers += 1
-        if containers > containers_max:
-            raise LimitExceeded("count", f"an object with more than {containers_max} maps, arrays and extensions")
-        return container
-
+    count = ContainerLimit(containers_max).count
     try:
         return msgpack.unpackb(
             data,
@@ -106,10 +125,27 @@ def _skip_extension(_code: int, _content: bytes) -> object:
     return NotImplemented
 
 
-def unpack_first(data: bytes) -> tuple[object, bytes]:
-    """Decode the first object in `data` and return it with the remaining bytes. Raises WireError."""
+def unpack_first(data: bytes, limit: ContainerLimit | None = None) -> tuple[object, bytes]:
+    """Decode the first object in `data` and return it with the remaining bytes. Raises WireError.
+
+    Without a shared `limit`, the object has one of its own.
+    """
     try:
-        return msgpack.unpackb(data, raw=True, max_array_len=ARRAY_MAX, ext_hook=_skip_extension, timestamp=1), b""
+        if limit is None and len(data) <= UNCOUNTED_MAX:
+            value = msgpack.unpackb(data, raw=True, max_array_len=ARRAY_MAX, ext_hook=_skip_extension, timestamp=1)
+        else:
+            limit = limit or ContainerLimit()
+            count = limit.count
+            value = msgpack.unpackb(
+                data,
+                raw=True,
+                max_array_len=ARRAY_MAX,
+                object_hook=count,
+                list_hook=count,
+                ext_hook=limit.skip_extension,
+                timestamp=1,
+            )
+        return value, b""
     except msgpack.ExtraData as error:
         return error.unpacked, bytes(error.extra)
     except _DECODER_ERRORS as error:
@@ -237,7 +273,11 @@ class DecodeCache(dict[bytes, T]):
         self._size = 0
 
     def __missing__(self, data: bytes) -> T:
-        value = self[data] = self._decode(data)
+        return self.keep(data, self._decode(data))
+
+    def keep(self, data: bytes, value: T) -> T:
+        """Store and return a value that the caller has decoded."""
+        self[data] = value
         self._size += 3 * len(data) + 400  # this estimate covers the key, the value and object headers
         if self._size > self._size_max:
             self.clear()

@@ -13,7 +13,16 @@ from moot.gossip.messages.swim import Ack, ErrorReply, IndirectPing, Nack, Packe
 from moot.gossip.wire import codec, limits, lzw
 from moot.gossip.wire.codec import COMPOUND, COMPRESS, HAS_CRC, HAS_LABEL, decode, encode, size_of
 from moot.gossip.wire.keyring import OVERHEAD, Keyring
-from moot.gossip.wire.pack import DecodeCache, as_fields, octets, pack, u8, unpack
+from moot.gossip.wire.pack import (
+    UNCOUNTED_MAX,
+    ContainerLimit,
+    DecodeCache,
+    as_fields,
+    octets,
+    pack,
+    u8,
+    unpack_first,
+)
 
 GOSSIP_TYPES: Final = frozenset({codec.SUSPECT, codec.ALIVE, codec.DEAD, codec.USER})
 CRC_SIZE: Final = 5
@@ -65,21 +74,26 @@ class DecodedPacket:
         self.errors: list[WireError] = []
         self._parts = self._requests = 0
         self._was_compressed = False
+        self._containers: ContainerLimit | None = None
+        """The limit that all parts share, from the first long compound on."""
         self._add(data, 0)
 
     def _add(self, data: bytes, depth: int) -> None:
         """Decode one message, which may contain others. If this raises WireError, earlier messages are kept."""
         kind = data[0] if data else None
         if kind != COMPOUND and kind != COMPRESS:
-            if kind in (codec.PING, codec.INDIRECT_PING):
+            is_request = kind in (codec.PING, codec.INDIRECT_PING)
+            if is_request:
                 self._requests += 1
                 if self._requests > limits.REQUESTS_MAX:
                     raise LimitExceeded("requests", f"more than {limits.REQUESTS_MAX} pings in a packet")
-            is_cached = kind in GOSSIP_TYPES and len(data) <= limits.CACHED_MESSAGE_MAX
-            message = gossip_cache[data] if is_cached else decode(data)
+            if kind in GOSSIP_TYPES and len(data) <= limits.CACHED_MESSAGE_MAX:
+                message = gossip_cache.get(data) or gossip_cache.keep(data, decode(data, self._containers))
+            else:
+                message = decode(data, self._containers)
             if isinstance(message, ErrorReply):
                 raise WireError("unsupported", "an error reply in a packet")
-            if isinstance(message, Ping | IndirectPing) and len(data) < _response_size(message):
+            if is_request and isinstance(message, (Ping, IndirectPing)) and len(data) < _response_size(message):
                 raise WireError("short", "a ping that is shorter than its response")
             self.messages.append(message)
         elif depth >= limits.DEPTH_MAX:
@@ -88,7 +102,8 @@ class DecodedPacket:
             if self._was_compressed:  # each extra decompression could take as long as decoding a whole packet
                 raise LimitExceeded("compress", "compressed more than once")
             self._was_compressed = True
-            self._add(lzw.decompress(lzw_data(unpack(data[1:])), limits.PACKET_MAX), depth + 1)
+            wrapper, _ = unpack_first(data[1:], self._containers)
+            self._add(lzw.decompress(lzw_data(wrapper), limits.PACKET_MAX), depth + 1)
         else:
             self._add_compound(data, depth + 1)
 
@@ -98,6 +113,8 @@ class DecodedPacket:
         offset = 2 + 2 * count
         if len(data) < offset:
             raise WireError("truncated", "a compound message with a truncated header")
+        if len(data) > UNCOUNTED_MAX and self._containers is None:
+            self._containers = ContainerLimit()
         for index in range(2, offset, 2):
             if len(self.errors) >= limits.PACKET_ERRORS_MAX:
                 return
@@ -109,6 +126,8 @@ class DecodedPacket:
                 self.errors.append(LimitExceeded("parts", f"more than {limits.PARTS_MAX} parts in a packet"))
                 return
             self._parts += 1
+            if self._containers is not None:
+                self._containers.count_max += limits.CONTAINERS_PER_PART
             try:
                 self._add(data[offset : offset + size], depth)
             except WireError as error:

@@ -4,11 +4,12 @@ from contextlib import suppress
 from random import Random
 
 import pytest
+from msgpack import ExtType
 
 from moot.gossip.address import Address
 from moot.gossip.config import WireConfig
 from moot.gossip.errors import LimitExceeded, WireError
-from moot.gossip.messages.serf import SerfPushPull
+from moot.gossip.messages.serf import Query, Relay, SerfPushPull
 from moot.gossip.messages.swim import IndirectPing, PushPull, StreamMessage, User, short_ping
 from moot.gossip.wire import limits, lzw
 from moot.gossip.wire.codec import encode
@@ -24,7 +25,7 @@ from moot.gossip.wire.limits import (
     STREAM_MAX,
 )
 from moot.gossip.wire.pack import SLICE_BYTES, Cursor, pack, run_slices
-from moot.gossip.wire.packet import DecodedPacket, PacketCodec, compound, compressed
+from moot.gossip.wire.packet import DecodedPacket, PacketCodec, compound, compressed, gossip_cache
 from moot.gossip.wire.serf_codec import decode_coordinate, decode_filter, decode_serf, read_state
 from moot.gossip.wire.stream import StreamReader
 from tests.support.counting import memory_below
@@ -125,6 +126,46 @@ def test_a_packet_has_a_limited_number_of_requests_errors_messages_and_layers() 
         layers = compound(layers)
     assert decode(layers).messages
     assert [error.kind for error in decode(compound(layers)).errors] == ["depth"]
+
+
+@pytest.mark.parametrize("filler", [[], {}, ExtType(1, b"")])
+def test_the_maps_and_arrays_of_a_whole_packet_are_limited(filler: object) -> None:
+    single = b"\x02" + pack({"SeqNo": 1, "x": [[filler] * 60] * 60})
+    for packet in (
+        single,
+        compressed(single),
+        b"\x09" + pack({"Buf": lzw.compress(USER), "x": [[filler] * 60] * 60}),
+    ):
+        with pytest.raises(LimitExceeded, match="maps, arrays and extensions"):
+            decode(packet)
+
+    for kind in (b"\x02", b"\x03", b"\x08\x01"):  # an ack, and gossip of memberlist and of Serf
+        parts = [kind + pack({"n": number, "x": [filler] * 30}) for number in range(100)]
+        assert len(decode(compound(*parts[:2])).messages) == 2
+        nested = compound(*(compound(*parts[start : start + 2]) for start in range(0, 100, 2)))
+        for packet in (compound(*parts), nested, compressed(nested), compound(compressed(nested))):
+            gossip_cache.clear()
+            decoded = decode(packet)
+            assert len(decoded.messages) <= 3
+            assert {error.kind for error in decoded.errors} == {"count"}
+
+
+def test_a_message_inside_a_payload_has_a_limit_of_its_own() -> None:
+    for decoder in (decode_serf, decode_filter):
+        with pytest.raises(LimitExceeded, match="maps, arrays and extensions"):
+            decoder(b"\x01" + pack({"x": [[[]] * 60] * 60}))
+
+
+def test_the_fullest_packets_of_serf_are_within_the_limit() -> None:
+    at = Address(bytes(4), 7946)
+    queries = [Query(1, number, at, "n", [b"\x00\x90"], 0, 0, 1, "q", b"") for number in range(255)]
+    relays = [Relay(at, str(number), b"\x05\x80") for number in range(255)]
+    for bodies in (queries, relays):
+        parts = [encode(User(body)) for body in bodies]
+        for packet, count in ((compound(*parts), 255), (compressed(compound(*parts[:120])), 120)):
+            gossip_cache.clear()
+            decoded = decode(packet)
+            assert (len(decoded.messages), decoded.errors) == (count, [])
 
 
 # compression
