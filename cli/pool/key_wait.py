@@ -32,7 +32,8 @@ class KeyWaiter:
     def __init__(self, client: ApiClient, *, force: bool) -> None:
         self._client = client
         self._force = force
-        self._deadline = math.inf
+        self._began = math.inf
+        self._limit = 0.0
         self.has_ended = False
         """Whether the limit has passed, so that the installation must be forced."""
 
@@ -41,15 +42,15 @@ class KeyWaiter:
         reason, ends_at = "", 0.0
         while not self.has_ended and (wait := self._client.agent().key_wait):
             now = time.monotonic()
-            self._deadline = min(self._deadline, now + wait.limit)
-            if now >= self._deadline:
+            self._began, self._limit = min(self._began, now), max(self._limit, wait.limit)  # a return raises it
+            if now >= (deadline := self._began + self._limit):
                 if not self._force:
                     hints = ["find the cause with `moot why`", "or use --force if these members may get the key"]
-                    raise KeyChangeFailed(f"nothing was changed: after {wait.limit:.0f} s, {wait.reason}", hints)
-                echo(f"warning: proceeding after {wait.limit:.0f} s, although {wait.reason}", err=True)
+                    raise KeyChangeFailed(f"nothing was changed: after {self._limit:.0f} s, {wait.reason}", hints)
+                echo(f"warning: proceeding after {self._limit:.0f} s, although {wait.reason}", err=True)
                 self.has_ended = True
                 return
-            until = self._deadline if wait.leaving else min(self._deadline, now + wait.seconds)
+            until = deadline if wait.leaving else min(deadline, now + wait.seconds)
             if wait.reason != reason or now > ends_at + POLL_INTERVAL:  # news of the failure can prolong the wait
                 bound = "up to " if wait.leaving else ""
                 echo(f"waiting {bound}{math.ceil(until - now)} s: {wait.reason}", err=True)

@@ -91,3 +91,16 @@ def test_a_return_does_not_prolong_the_wait_for_a_later_death() -> None:
     assert wait is not None
     assert wait.dead == ["n02"]
     assert wait.seconds <= LAN.gossip_to_the_dead_time + 2 * LAN.probe_interval
+
+
+def test_a_return_during_the_wait_leaves_time_for_it_to_end() -> None:
+    pool = started()
+    hang(pool, "n01", "n02")
+    began = pool.now
+    pool.run_for(20)
+    pool.resume("n01")
+    until_listed(pool, "n01", "alive")
+    wait = wait_of(pool)
+    assert wait is not None
+    pool.run_until(lambda: wait_of(pool) is None, 900, step=0.5)
+    assert pool.now - began < wait.limit
