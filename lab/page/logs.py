@@ -20,6 +20,7 @@ from moot.lab.checks.verdicts import Evidence
 from moot.lab.history.history import History
 from moot.lab.history.records import EXITS, Command, Life, Seen, Value
 from moot.lab.processes.logs import LOG_MAX, read_newest
+from moot.lab.world.processes import Span
 from moot.lab.world.values import ID
 
 LINES_MAX: Final = 20_000
@@ -40,6 +41,8 @@ STAMP_WITHIN: Final = 80
 ZONE_STEP: Final = 15 * 60
 ZONES_APART_MAX: Final = 26 * 3600
 """Two time zones differ by a multiple of `ZONE_STEP` seconds, and by at most this many."""
+ZONE_SLACK: Final = 15.0
+"""By how many seconds a stamp may miss the start or the end of its member."""
 ZONE_LINES_MAX: Final = 200
 """How many lines of a log are searched for a stamp that reveals its time zone."""
 CUT: Final = " ..."
@@ -116,7 +119,7 @@ def _read(agent: str, path: Path, history: History) -> Iterator[LogLine]:
     start, end = _lifetime(history, agent)
     # A program logs its start. One that has overflowed its log writes so often that its last line is recent.
     known, nearest = (end, reversed(lines)) if log.skipped else (start, iter(lines))
-    zone_shift = _zone_shift(nearest, history.began + known)
+    zone_shift = _zone_shift(nearest, history.began + known, Span(history.began + start, history.began + end))
     at = 0.0
     for text in map(_text_of, lines):
         if stamp := _stamp_of(text):
@@ -143,17 +146,23 @@ def _lifetime(history: History, agent: str) -> tuple[float, float]:
     return lives[0].at if lives else 0.0, last[-1].at if last else 0.0
 
 
-def _zone_shift(lines: Iterable[bytes], written: float) -> int:
-    """How many seconds a log's zone is ahead of the local one, if the first line was written near this Unix time.
+def _zone_shift(lines: Iterable[bytes], written: float, lifetime: Span) -> int:
+    """How many seconds a log's zone is ahead of the local one. Serf and Valkey name no zone in their stamps.
 
-    Serf and Valkey name no zone in their stamps, and a report may come from another machine.
+    The zone must put most stamps into the member's `lifetime`. If several do, the first line was probably `written`
+    near that Unix time.
     """
-    for stamp in map(_stamp_of, map(_text_of, islice(lines, ZONE_LINES_MAX))):
-        if stamp and not stamp.has_zone:
-            shift = round((stamp.time - written) / ZONE_STEP) * ZONE_STEP
-            if abs(shift) <= ZONES_APART_MAX:  # or it is another date, such as that of the build
-                return shift
-    return 0
+    stamps = map(_stamp_of, map(_text_of, islice(lines, ZONE_LINES_MAX)))
+    times = [stamp.time for stamp in stamps if stamp and not stamp.has_zone]
+    first = times[:2]  # one may be another date, such as that of the build
+    steps = {round((time - written) / ZONE_STEP) + error for time in first for error in (-1, 0, 1)}
+    shifts = sorted(step * ZONE_STEP for step in steps if abs(step * ZONE_STEP) <= ZONES_APART_MAX)
+
+    def fit(shift: int) -> tuple[int, bool]:
+        inside = sum(lifetime.overlaps(time - shift - ZONE_SLACK, time - shift + ZONE_SLACK) for time in times)
+        return inside, any(abs(time - shift - written) <= ZONE_SLACK for time in first)
+
+    return max([0, *reversed(shifts)], key=fit)
 
 
 def shortened(text: str, limit: int) -> str:

@@ -44,3 +44,9 @@ def test_a_stamp_with_a_zone_is_believed(tmp_path: Path) -> None:
 
 def test_another_date_in_a_log_does_not_shift_it(tmp_path: Path) -> None:
     assert times_of(history(), tmp_path, ["built 2020-01-01 10:00:00", *lines(SERF, 3, 1, 40)])[1:] == [1, 40]
+
+
+@pytest.mark.parametrize("hours", [0, 3])
+@pytest.mark.parametrize("times", [[500, 520], [-1200, 1, 20]], ids=["quiet at first", "built just before"])
+def test_a_log_need_not_begin_with_the_start(tmp_path: Path, hours: float, times: list[int]) -> None:
+    assert times_of(history(end=900), tmp_path, lines(SERF, hours, *times)) == times
