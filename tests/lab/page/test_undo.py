@@ -104,6 +104,13 @@ async def test_an_undo_that_the_cluster_fails_to_run_can_be_repeated(browser: Ch
     assert cluster.status().agents[2].is_running
 
 
+async def test_an_undo_that_keeps_failing_does_not_hide_the_earlier_ones(browser: Chromium, cluster: Cluster) -> None:
+    await run(browser, "slow 1 5ms", "kill 3")
+    agent = cluster.status().agents[2]
+    with socket.create_server((agent.host, agent.gossip_port)):
+        assert [await undo(browser, cluster) for _ in range(3)] == [["slow d-1 5ms"], ["slow d-1 5ms"], []]
+
+
 async def test_undo_says_that_a_restart_has_none(browser: Chromium, cluster: Cluster) -> None:
     await run(browser, "kill 3", "force-leave 3", "restart 4")
     await undo(browser, cluster)
