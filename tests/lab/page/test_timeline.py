@@ -33,6 +33,8 @@ async def test_a_zoomed_timeline_follows_the_cursor(browser: Chromium, tmp_path:
     ):
         assert await browser.run(f"{move}; {IS_IN_SIGHT}"), move
         assert await browser.run("return page.player.span") == 2
+    looks_ahead = "page.seek(1); page.play(); page.player.shift(50); page.player.advance(0.1)"
+    assert not await browser.run(f"{looks_ahead}; {IS_IN_SIGHT}")
 
 
 async def test_slow_motion_ends_with_its_replay(browser: Chromium, tmp_path: Path) -> None:

@@ -52,10 +52,12 @@ export class Player {
 
   advance(seconds) {
     if (!this.isPlaying) return;
+    const { from, to } = this.wantedRange();
+    const isWatched = from <= this.time && this.time <= to; // otherwise the user has scrolled elsewhere
     this.cursor += seconds * this.speed;
     if (this.replay && this.cursor >= this.replay.to) this.toEnd(this.live ? Infinity : this.replay.to);
     else if (this.cursor >= this.end) this.toEnd();
-    this.reveal();
+    if (isWatched) this.reveal();
   }
 
   toEnd(cursor = Infinity) {
@@ -140,6 +142,7 @@ export class Player {
     const { to } = this.wantedRange();
     const widest = Math.max(this.end, this.live ? LIVE_SPAN_MAX : 0.1);
     const span = Math.min(widest, Math.max(SPAN_MIN, this.span * factor));
+    if (this.replay) this.isPlaying = false; // at the normal speed, the moment would be over at once
     this.leaveReplay();
     const right = time + (to - time) * (span / this.span);
     this.span = span;
