@@ -132,6 +132,7 @@ class _RaftElectorates(Electorates):
         return Connectivity(faults, world.by_agent, world.transports, any_block=True)
 
     def _count(self, epoch: EpochFacts, servers: Sequence[Process]) -> Electorate:
+        servers = [server for server in servers if server.agent == server.member]  # a clone gets no second vote
         admitted = [server for server in servers if server.agent not in self._new]
         if not admitted:  # the first servers need no admission
             return super()._count(epoch, servers)

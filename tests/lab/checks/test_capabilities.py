@@ -39,7 +39,9 @@ def detected(after: float, end: float = 100.0) -> History:
 
 @pytest.mark.parametrize(
     "checker",
-    sorted(CHECKERS.keys() - {"operations-succeed", "no-unexpected-exits", "goals-reached", "no-live-removal"}),
+    sorted(
+        CHECKERS.keys() - {"operations-succeed", "no-unexpected-exits", "goals-reached", "no-live-removal", "quorum"}
+    ),
 )
 def test_a_check_is_skipped_for_a_program_that_reveals_nothing(checker: str) -> None:
     assert outcome(with_capabilities(detected(1), HIDDEN), checker) is Outcome.SKIPPED

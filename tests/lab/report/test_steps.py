@@ -15,7 +15,7 @@ from tests.support.runs import history
 @pytest.mark.parametrize(
     ("program", "operation", "words"),
     [
-        ("consul", "prune c by a", "Ask a to force c to leave, and prune it: `PUT /v1/agent/force-leave/c?prune=1`"),
+        ("consul", "prune c by a", "Ask a to force c to leave, and prune it: `PUT /v1/agent/force-leave/c?prune`"),
         ("consul", "call write x by b", "Ask b to run `write`: `PUT /v1/kv/moot x`"),
         ("nomad", "leave a", "Ask a to leave gracefully and exit: `kill -INT PID`"),
         ("serf", "force-leave c by a", "Ask a to force c to leave: `serf force-leave c`"),

@@ -40,6 +40,7 @@ def played(*steps: str, size: int = 3, expect: str = '{ check = "quorum" }'):
         ["add dc b", "add dc c", "?voters=5", "restart 4"],
         ["add 3 region us", "?4 voters=3", "restart 1,4", "?voters=3"],
         ["add 3 region us", "?4 voters=3", "leave 6", "?6 left", "leave 5", "?5 left", "leave 4", "?4 left"],
+        ["clone 3", 'do="event x", after="5s"'],
         ['do="cut 2,3 udp", for="5s"'],
         ['do="partition 1", for="5s"'],
     ],
