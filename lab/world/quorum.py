@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from moot.lab.history.records import RESOLUTION
 from moot.lab.language import operations as op
-from moot.lab.world.connectivity import Connectivity
+from moot.lab.world.connectivity import Connectivity, is_block
 from moot.lab.world.electorates import Electorate, Electorates, EpochFacts, LeaderScope
 from moot.lab.world.epochs import Epoch, Epochs
 from moot.lab.world.processes import Process, Span
@@ -30,6 +30,8 @@ class LostMajority(NamedTuple):
     size: int
 
     def __str__(self) -> str:
+        if not self.size:
+            return f"all voters{place_of(self.server)} had left"
         return f"{self.connected} of {self.size} voters{place_of(self.server)} ran and reached each other"
 
 
@@ -76,6 +78,14 @@ def lasting_losses(world: World) -> list[LostMajority]:
     return [loss for loss in lost_majorities(world, promotion=0.0) if loss.span.ended == inf]
 
 
+def blocks_raft(world: World, fault: op.Fault) -> bool:
+    """Raft uses TCP, and a port of its own if the servers gossip over UDP."""
+    if isinstance(fault, op.LinkOperation):
+        is_gossip = fault.links.port == "gossip" and all("packet" in each for each in world.transports.values())
+        return is_block(fault) and fault.links.protocol != "udp" and not is_gossip
+    return is_block(fault)
+
+
 def _has_just_stopped(world: World, agent: str, at: float) -> bool:
     return any(process.ended == at for process in world.processes_during(agent, Span(at - RESOLUTION, at)))
 
@@ -99,7 +109,10 @@ class _RaftElectorates(Electorates):
         """The agents that have had no vote since they were added, or since they returned from their retirement."""
 
     def advance(self, epoch: Epoch) -> Iterator[tuple[Process, Electorate]]:
-        """Yield each electorate of the next epoch, with the first process of its oldest server."""
+        """Yield each electorate of the next epoch, with the first process of its oldest server.
+
+        A server that gets its vote during the epoch counts from the next one on.
+        """
         world = self._world
         while (
             self._started < len(world.processes) and (process := world.processes[self._started]).began <= epoch.began
@@ -109,37 +122,27 @@ class _RaftElectorates(Electorates):
                 self._new.add(process.agent)
             self._latest[process.agent] = process
             self._started += 1
-        oldest: dict[LeaderScope, str] = {}
-        for agent in (agent for agent, process in self._latest.items() if process.votes):
-            oldest.setdefault(self.scope_of(epoch, agent), agent)
-        for agent in oldest.values():
-            electorate = self.of(epoch, agent, trusts_cleanup=True)
+        scopes: dict[LeaderScope, list[Process]] = {}
+        for process in (each for each in self._latest.values() if each.votes):
+            scopes.setdefault(self.scope_of(epoch, process.agent), []).append(process)
+        for servers in scopes.values():
+            electorate = self.of(epoch, servers[0].agent, trusts_cleanup=True)
             if epoch.span.seconds > 3 * RESOLUTION:  # a new process is in no pool before that
                 self._new -= electorate.voters
-            yield world.by_agent[agent][0], electorate
+                ready = self._new & epoch.staying - epoch.starting if electorate.majority else set()
+                self._new -= {
+                    each.agent for each in servers if each.agent in ready and self._has_vote(each, epoch.ended)
+                }
+            yield world.by_agent[servers[0].agent][0], electorate
 
     def links(self, epoch: EpochFacts) -> Connectivity:
-        """The links that carry Raft. It uses TCP, and a port of its own if the servers gossip over UDP."""
-        world = self._world
-        has_own_port = all("packet" in transports for transports in world.transports.values())
-
-        def spares_raft(links: op.Links) -> bool:
-            return links.protocol == "udp" or (links.port == "gossip" and has_own_port)
-
-        faults = [
-            each for each in epoch.faults if not (isinstance(each, op.LinkOperation) and spares_raft(each.links))
-        ]
-        return Connectivity(faults, world.by_agent, world.transports, any_block=True)
+        faults = [fault for fault in epoch.faults if blocks_raft(self._world, fault)]
+        return Connectivity(faults, self._world.by_agent, self._world.transports, any_block=True)
 
     def _count(self, epoch: EpochFacts, servers: Sequence[Process]) -> Electorate:
         servers = [server for server in servers if server.agent == server.member]  # a clone gets no second vote
         admitted = [server for server in servers if server.agent not in self._new]
-        if not admitted:  # the first servers need no admission
-            return super()._count(epoch, servers)
-        without_new = super()._count(epoch, admitted)
-        ready = (epoch.staying - epoch.starting) & self._new
-        promoted = [server for server in servers if server.agent in ready and self._has_vote(server, epoch.ended)]
-        return super()._count(epoch, [*admitted, *promoted]) if promoted and without_new.majority else without_new
+        return super()._count(epoch, admitted or servers)  # the first servers need no admission
 
     def _has_vote(self, server: Process, at: float) -> bool:
         """Whether a new server may have got its vote by a time. If its recipe reports none, it has."""

@@ -19,7 +19,8 @@ from moot.lab.language.amounts import Seconds
 from moot.lab.language.selectors import LEADER
 from moot.lab.world.epochs import Epoch
 from moot.lab.world.processes import Process
-from moot.lab.world.quorum import LostMajority, lost_majorities, place_of
+from moot.lab.world.quorum import LostMajority, blocks_raft, lost_majorities, place_of
+from moot.lab.world.world import World
 
 _SYMPTOM: Final = Symptom("", LEADER, Truth.CONNECTED, Claim.EMPTY)
 
@@ -51,7 +52,7 @@ class Quorum(Checker):
 
 def _evidence(context: CheckContext, loss: LostMajority, limit: float) -> Evidence:
     began, ended = loss.span
-    command = _command_behind(context, began)
+    command = _command_behind(context.world, loss)
     cause = (
         f"`{context.world.name_of(command.operation)}`"
         if command
@@ -62,12 +63,22 @@ def _evidence(context: CheckContext, loss: LostMajority, limit: float) -> Eviden
     return Evidence(began, f"the majority was lost {length}: after {cause}, {loss}", command, _SYMPTOM)
 
 
-def _command_behind(context: CheckContext, at: float) -> Command | None:
-    """The last operation that can have cost the majority at a time. None after a crash."""
-    ongoing = context.world.commands_during(at - RESOLUTION, at + RESOLUTION)
-    harmless = op.Add | op.Start | op.Resume | op.Heal | op.Join | op.Tag | op.PoolRequest
-    suspects = [each for each in ongoing if not isinstance(each.operation, harmless)]
-    return max(reversed(suspects), key=lambda command: round(command.began, 4), default=None)
+def _command_behind(world: World, loss: LostMajority) -> Command | None:
+    """The operation that cost the majority, or None after a crash. Several simulated ones can have the same time."""
+    at, missing = loss.span.began, loss.size // 2 + 1 - loss.connected
+    place = loss.server.start.location
+    servers = {agent for agent, each in world.latest.items() if each.votes and each.start.location == place}
+    found = None
+    for command in reversed(world.commands_during(at - RESOLUTION, at + RESOLUTION)):
+        operation = command.operation
+        if isinstance(operation, op.Kill | op.Pause | op.Restart | op.Move | op.Leave):
+            if stopped := servers.intersection(operation.members):
+                found, missing = command, missing - len(stopped)
+        elif isinstance(operation, op.Fault) and blocks_raft(world, operation):
+            found, missing = command, 0
+        if missing <= 0:
+            break
+    return found
 
 
 class RegainsLeader(Checker):

@@ -63,6 +63,9 @@ def test_a_right_runbook_passes(steps: list[str]) -> None:
         (["add 3 region us", "?4 voters=3", "restart 4,5"], "after `restart 4-5`, 1 of 3 voters in us"),
         (['do="cut 2,3 tcp", for="5s"'], "for 5s: after `cut 2-3 tcp`"),
         (['do="partition 1 2 3", for="5s"'], "for 5s: after `partition 1 2 3`"),
+        (["add 2", "restart 1,2", "?voters=5"], "for a moment: after `restart 1-2`, 1 of 3 voters"),
+        (["kill 3", "?3 failed", "force-leave 3", "add", "?agreed", "restart 1", "?voters=3"], "`restart moot-1`"),
+        (["kill 1", "kill 2", "kill 3", "cut 3 udp", "delay 10ms", 'do="clear", after="5s"'], "after `kill moot-2`"),
         (["leave all", 'do="start all", after="5s"'], "after `leave 1-3`"),
     ],
 )
