@@ -135,7 +135,7 @@ def _stopped_cluster_hint() -> str:
     return ""
 
 
-def complete_member(ctx: click.Context, _param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
+def complete_member(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
     """Offer member names for shell completion, if the agent responds within a second."""
     from click.shell_completion import CompletionItem
 

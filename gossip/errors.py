@@ -14,7 +14,7 @@ class WireError(MootError):
         self.kind = kind
         self.detail = detail
 
-    def without_traceback(self) -> "WireError":
+    def without_traceback(self) -> WireError:
         """A copy that is safe to store. The frames in a traceback would keep the input in memory."""
         return WireError(self.kind, self.detail)
 

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache, wraps
 from http import HTTPStatus
-from typing import Final, TypeVar
+from typing import Final
 from urllib.parse import parse_qs, unquote
 
 JSON: Final = "application/json"
@@ -20,8 +20,6 @@ BAD_ESCAPE: Final = re.compile("%(?![0-9a-fA-F]{2})")
 CACHED_LENGTH_MAX: Final = 256
 
 Headers = tuple[tuple[str, str], ...]
-S = TypeVar("S", str, bytes)
-T = TypeVar("T")
 
 
 class HttpError(Exception):
@@ -129,7 +127,7 @@ def _date(now: int) -> str:
     return time.strftime("%a, %d %b %Y %H:%M:%S GMT", time.gmtime(now))
 
 
-def cache_if_short(parse: Callable[[S], T]) -> Callable[[S], T]:
+def cache_if_short[S: (str, bytes), T](parse: Callable[[S], T]) -> Callable[[S], T]:
     """Cache the results for short parts of a request. Long ones would stay in memory after their connection."""
     cached = lru_cache(maxsize=64)(parse)
 

@@ -23,7 +23,7 @@ class MemberInfo(Struct, rename="pascal"):
     tags: dict[str, str] | None = None
 
     @classmethod
-    def of(cls, member: SerfMember) -> "MemberInfo":
+    def of(cls, member: SerfMember) -> MemberInfo:
         protocol_min, protocol_max, protocol_cur, delegate_min, delegate_max, delegate_cur = member.versions
         return cls(
             addr=member.address.host,

@@ -62,7 +62,7 @@ class _FailedRuns:
             self._problems.append(f"The report could not be written: {error!r}")
 
     @pytest.hookimpl(hookwrapper=True, tryfirst=True)  # the older kind of wrapper, which pytest 7 knows too
-    def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, Any, None]:
+    def pytest_runtest_makereport(self, item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, Any]:
         report = (yield).get_result()
         if report.failed and call.excinfo is not None:
             for cluster in self._running:
@@ -99,7 +99,7 @@ def _moot_failed_runs(request: pytest.FixtureRequest) -> Iterator[None]:
 
 
 @pytest.fixture
-def moot_cluster(request: pytest.FixtureRequest) -> "Iterator[BlockingCluster]":
+def moot_cluster(request: pytest.FixtureRequest) -> Iterator[BlockingCluster]:
     """A `moot.testing.BlockingCluster` whose members have started, and agree."""
     from moot.lab.testing.options import with_paths_from
     from moot.lab.testing.real import BlockingCluster
@@ -110,7 +110,7 @@ def moot_cluster(request: pytest.FixtureRequest) -> "Iterator[BlockingCluster]":
 
 
 @pytest.fixture
-def moot_async_cluster(request: pytest.FixtureRequest) -> "AsyncCluster":
+def moot_async_cluster(request: pytest.FixtureRequest) -> AsyncCluster:
     """A `moot.testing.AsyncCluster` that wraps `moot_cluster` for trio or asyncio tests."""
     from moot.lab.testing.asynchronous import AsyncCluster
 
@@ -128,7 +128,7 @@ def _is_async(test: Callable[..., object]) -> bool:
 
 
 @pytest.fixture
-def moot_simulated_cluster(request: pytest.FixtureRequest) -> "Iterator[SimulatedCluster]":
+def moot_simulated_cluster(request: pytest.FixtureRequest) -> Iterator[SimulatedCluster]:
     """A `moot.testing.SimulatedCluster` whose members have started, and agree."""
     from moot.lab.testing.simulated import SimulatedCluster
 

@@ -3,7 +3,7 @@
 import contextlib
 import os
 import ssl
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 import trio
@@ -29,8 +29,6 @@ TRIES_MAX: Final = 3
 """Maximum number of servers to try per call."""
 TIMEOUT: Final = 10.0
 CONNECTION_HINT: Final = "Check that this is an RPC port (4647 by default), and that the TLS settings match"
-
-T = TypeVar("T")
 
 
 class NomadRpcError(ServerError):
@@ -65,7 +63,7 @@ class NomadRpcClient:
         self._is_server = is_server
         self.tls: ssl.SSLContext | None = None
 
-    async def call_any(
+    async def call_any[T](
         self,
         servers: list[str],
         method: str,
@@ -90,7 +88,7 @@ class NomadRpcClient:
                     raise
         raise NoResponse("no servers")
 
-    async def call(
+    async def call[T](
         self,
         address: str,
         method: str,
@@ -147,7 +145,7 @@ class NomadRpcClient:
         return response
 
 
-def decode_result(body: bytes, kind: type[T]) -> T:
+def decode_result[T](body: bytes, kind: type[T]) -> T:
     """Decode a result as `kind`. Raises WireError if it has a different type."""
     try:
         value = _decode_strings(unpack_large(body, CONTAINERS_MAX))

@@ -108,7 +108,7 @@ class RpcClient:
         """Close the connection, which also ends its streams."""
         self._socket.close()
 
-    def __enter__(self) -> "RpcClient":
+    def __enter__(self) -> RpcClient:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -42,7 +42,7 @@ def summary_of(job: Job) -> Summary | None:
     """The stored result of a run, or None if the run is still needed. Runs that could not finish are repeated."""
     try:
         (summary,) = decode_json((job.folder / OUTPUT).read_bytes(), _Output).runs
-    except (FileNotFoundError, msgspec.DecodeError):
+    except FileNotFoundError, msgspec.DecodeError:
         return None
     has_history = any(job.folder.glob("*.jsonl"))
     return summary if summary.is_skipped or (has_history and not summary.error) else None

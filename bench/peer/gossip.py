@@ -115,7 +115,7 @@ def vanish(plan: Plan) -> Iterator[Row]:
     with plan.pools(size + plan.repeats) as pools:
         first, last = _detection_times(plan, pools, silent=True)
     yield Row(f"first detection, {size}, s", first)
-    yield Row(f"first to last detection, {size}, s", list(map(time_between, first, last)))
+    yield Row(f"first to last detection, {size}, s", list(map(time_between, first, last, strict=False)))
 
 
 def time_between(starts: Sequence[float], ends: Sequence[float]) -> list[float]:

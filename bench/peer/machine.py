@@ -17,8 +17,8 @@ CPUCLOCK_SCHED = 2
 """Linux combines this with a pid to form the id of the process's CPU clock."""
 CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000
 SIOCGIFFLAGS, SIOCSIFFLAGS, IFF_UP = 0x8913, 0x8914, 1
-PIDFD_GETFD = 438
-"""The system call number of pidfd_getfd, which is the same on every architecture."""
+PIDFD_OPEN, PIDFD_GETFD = 434, 438
+"""System call numbers, which are the same on every architecture. conda's Python lacks `os.pidfd_open`."""
 SO_ATTACH_FILTER = 26
 DROP_ALL = struct.pack("HBBI", 0x06, 0, 0, 0)
 """A classic BPF program whose only instruction drops the packet."""
@@ -108,7 +108,8 @@ def vanish(process: Process) -> None:
     process.kill(signal.SIGSTOP)
     program = ctypes.create_string_buffer(DROP_ALL, len(DROP_ALL))
     option = struct.pack("HP", 1, ctypes.addressof(program))
-    pidfd = os.pidfd_open(process.pid)
+    if (pidfd := _libc.syscall(PIDFD_OPEN, process.pid, 0)) < 0:
+        raise OSError(ctypes.get_errno(), "pidfd_open failed")
     try:
         for entry in Path(f"/proc/{process.pid}/fd").iterdir():
             if not os.readlink(entry).startswith("socket:"):

@@ -102,5 +102,5 @@ def _members(agent: ClusterAgent) -> dict[str, str]:
             with RpcClient(agent.rpc, timeout=TIMEOUT) as client:
                 return {member.name: member.status for member in client.members()}
         return {member["Name"]: member["Status"] for member in ApiClient(agent.url).members()["Members"]}
-    except (OSError, MootError, ApiError):
+    except OSError, MootError, ApiError:
         return {}

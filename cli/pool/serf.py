@@ -22,7 +22,7 @@ def serf_members(address: str, unreachable: str) -> MemberList:
             members = serf.members()
     except RpcError as refusal:
         raise click.ClickException(f"{address}: {refusal}; set SERF_RPC_AUTH to the agent's RPC key") from None
-    except (OSError, MootError, ValueError):
+    except OSError, MootError, ValueError:
         raise click.ClickException(unreachable) from None
     rows = [
         Member(

@@ -56,7 +56,7 @@ def receive() -> None:
         packet, address = udp.recvfrom(1000)
         try:
             kind, sender, heartbeat_time = json.loads(packet)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             continue
         if kind == "vote":
             votes[sender] = max(heartbeat_time, votes.get(sender, heartbeat_time))

@@ -54,7 +54,7 @@ def keep_renewing() -> None:
         asked_at = time.monotonic()  # Valkey starts the lease later, so this worker always stops in time
         try:
             state = json.loads(evaluate(RENEW, options.name, str(LEASE)))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             workers = [options.name]
         else:
             expiry = inf if options.keep_lease else asked_at + LEASE

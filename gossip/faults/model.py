@@ -159,7 +159,7 @@ class Faults(Struct, omit_defaults=True, forbid_unknown_fields=True):
             groups.setdefault(number, []).append(name)
         return [sorted(groups[number], key=natural) for number in sorted(groups)]
 
-    def update(self, faults: "Faults") -> None:
+    def update(self, faults: Faults) -> None:
         """Replace all faults, except pauses and full disks."""
         self.links = faults.links
         self.sides = faults.sides

@@ -86,7 +86,7 @@ class AsyncHandle(_Handle):
     """
 
     @property
-    def blocking(self) -> "BlockingHandle":
+    def blocking(self) -> BlockingHandle:
         """A handle to the same member for code that runs in threads, such as FastAPI's `def` endpoints."""
         return BlockingHandle(self._runner)
 

@@ -6,20 +6,18 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
-from typing import Final, Generic, Self, TypeVar
+from typing import Final, Self
 from weakref import WeakSet
 
 from moot.gossip.library.lifetime import Lifetime
 from moot.gossip.library.values import EventsLost, Query, UserEvent
 from moot.gossip.library.waiting import checkpoint, wait
 
-T = TypeVar("T")
-
 UNREAD_MAX: Final = 1024
 """How many unread user events or queries a stream keeps."""
 
 
-class Backlog(Generic[T]):
+class Backlog[T]:
     """The values that one reader has yet to read. This base class keeps all of them."""
 
     def __init__(self) -> None:
@@ -67,7 +65,7 @@ class Ended(Exception):
     """A stream has no more values."""
 
 
-class Feed(Generic[T]):
+class Feed[T]:
     """Publishes values to the backlog of each reader. All methods are safe in any thread.
 
     With `keeps_early_values`, the first reader also gets the values that were published before it subscribed.
@@ -140,7 +138,7 @@ class Feed(Generic[T]):
             waiter.set_result(None)
 
 
-class _Stream(Generic[T]):
+class _Stream[T]:
     def __init__(self, feed: Feed[T], backlog: Backlog[T]) -> None:
         self._feed = feed
         self._backlog = backlog
@@ -153,7 +151,7 @@ class _Stream(Generic[T]):
         self._feed.unsubscribe(self._backlog)
 
 
-class AsyncStream(_Stream[T]):
+class AsyncStream[T](_Stream[T]):
     """The result of an `AsyncHandle`'s `watch()`, `events()` and `queries()`. Read it with `async for` or `anext`.
 
     A cancelled read loses no value. The iteration ends when the member leaves. If an error has stopped the member,
@@ -175,7 +173,7 @@ class AsyncStream(_Stream[T]):
             raise StopAsyncIteration from None
 
 
-class BlockingStream(_Stream[T]):
+class BlockingStream[T](_Stream[T]):
     """The result of a `BlockingHandle`'s `watch()`, `events()` and `queries()`. Read it with `for` or `next`.
 
     The iteration ends when the member leaves. If an error has stopped the member, the iteration raises that error.

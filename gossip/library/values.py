@@ -55,7 +55,7 @@ class Tags(dict[str, str]):
     def __hash__(self) -> int:  # type: ignore[override]  # a dict has no hash, because it can change
         return hash(frozenset(self.items()))
 
-    def __reduce__(self) -> tuple[type["Tags"], tuple[dict[str, str]]]:
+    def __reduce__(self) -> tuple[type[Tags], tuple[dict[str, str]]]:
         return Tags, (dict(self),)
 
 

@@ -3,14 +3,11 @@
 import asyncio
 from concurrent.futures import Future
 from contextlib import suppress
-from typing import TypeVar
 
 import trio
 
-T = TypeVar("T")
 
-
-async def wait(future: Future[T]) -> T:
+async def wait[T](future: Future[T]) -> T:
     """The future's result. Cancelling the task does not cancel the future."""
     done: trio.Event | asyncio.Event
     if trio.lowlevel.in_trio_task():

@@ -95,7 +95,7 @@ class Subscription:
         """Remove and return the buffered events. In a burst, this costs much less than awaiting each one."""
         return [self._receive.receive_nowait() for _ in range(self._receive.statistics().current_buffer_used)]
 
-    def __aiter__(self) -> "Subscription":
+    def __aiter__(self) -> Subscription:
         return self
 
     async def __anext__(self) -> NodeEvent:
@@ -155,7 +155,7 @@ class Answers:
         """Whether the query has ended, because all members have replied or its deadline has passed."""
         self._replies = replies
 
-    def __aiter__(self) -> "Answers":
+    def __aiter__(self) -> Answers:
         return self
 
     async def __anext__(self) -> Reply:

@@ -1,14 +1,12 @@
 """Values that are derived from each member of a node, such as the rows of an API's member list."""
 
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import trio
 
 from moot.gossip.net.node import Node
 from moot.gossip.serf.members import SerfMember
-
-T = TypeVar("T")
 
 BATCH_SIZE: Final = 256
 """How many values `prepare` derives before it lets other tasks run. That takes a few milliseconds."""
@@ -16,7 +14,7 @@ PASSES_MAX: Final = 4
 """How often `prepare` starts over, because more members have changed in the meantime."""
 
 
-class PerMember(Generic[T]):
+class PerMember[T]:
     """Applies `derive` to each member, and keeps the value until that member changes.
 
     In a pool of thousands, deriving all values at once would delay the acks that keep the node from being suspected.

@@ -61,7 +61,7 @@ def interface_index(zone: str) -> int:
     """The index of the interface with this name or number. Raises OSError if there is none."""
     try:
         return socket.if_nametoindex(socket.if_indextoname(int(zone)) if zone.isdecimal() else zone)
-    except (OSError, OverflowError, ValueError):
+    except OSError, OverflowError, ValueError:
         raise OSError(errno.ENODEV, f"this host has no interface {zone}") from None
 
 

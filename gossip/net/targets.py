@@ -89,7 +89,7 @@ def check_host_name(host: str) -> None:
     """
     try:
         socket.inet_aton(host.encode("idna").decode())  # as for a lookup, which turns full-width digits into ASCII
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return
     raise socket.gaierror(socket.EAI_NONAME, "no such host; an address needs four numbers without leading zeros")
 

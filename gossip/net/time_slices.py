@@ -11,11 +11,9 @@ import time
 import types
 from collections.abc import Callable, Coroutine, Generator
 from itertools import islice
-from typing import Any, Final, ParamSpec
+from typing import Any, Final
 
 import trio
-
-P = ParamSpec("P")
 
 TIME_SLICE: Final = 0.01
 """Seconds that all clients together may run before other tasks do. The last step can overrun it."""
@@ -25,7 +23,9 @@ WAKE_MAX: Final = 32
 """How many waiting tasks are woken for a new slice. Waking hundreds would take as long as the slice itself."""
 
 
-async def run_in_time_slices(work: Callable[P, Coroutine[Any, Any, None]], *args: P.args, **kwargs: P.kwargs) -> None:
+async def run_in_time_slices[**P](
+    work: Callable[P, Coroutine[Any, Any, None]], *args: P.args, **kwargs: P.kwargs
+) -> None:
     """Call and await `work`, and delay its steps while the clients of this event loop have no time left.
 
     This does not extend to the tasks that `work` starts, so start those with this function too.
@@ -45,7 +45,7 @@ class _Scheduler:
         """The tasks that wait for a slice, oldest first, and the events that wake them."""
 
     @types.coroutine
-    def run(self, coroutine: Coroutine[Any, Any, None]) -> Generator[Any, Any, None]:
+    def run(self, coroutine: Coroutine[Any, Any, None]) -> Generator[Any, Any]:
         """Pass messages between trio and `coroutine`, as `await` does, but start a step only if time is left."""
         message = None
         while True:

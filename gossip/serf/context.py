@@ -24,7 +24,7 @@ class SerfEffects(Effects, Protocol):
 class BroadcastQueues:
     """The three queues of messages to gossip, in order of priority: intents, queries, user events."""
 
-    def __init__(self, context: "SerfContext") -> None:
+    def __init__(self, context: SerfContext) -> None:
         mult = context.swim.config.retransmit_mult
         count = context.table.__len__
         self.intents: BroadcastQueue[User] = BroadcastQueue(mult, count)

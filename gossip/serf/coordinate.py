@@ -65,7 +65,7 @@ def _adjust(raw: float, a_adjustment: float, b_adjustment: float) -> float:
 
 
 def _norm(vec: Vector) -> float:
-    # add from left to right, as Go does; `hypot` rounds differently, and so does `sum` since Python 3.12
+    # add from left to right, as Go does; `hypot` rounds differently, and so does `sum`
     a, b, c, d, e, f, g, h = vec
     return sqrt(a * a + b * b + c * c + d * d + e * e + f * f + g * g + h * h)
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Container, Hashable, Iterator
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 LTIME_MAX = 2**64 - 1
 JUMP_MAX = 2**24
@@ -35,11 +34,8 @@ class LamportClock:
         return True
 
 
-K = TypeVar("K", bound=Hashable)
-
-
 @dataclass(slots=True)
-class Slot(Generic[K]):
+class Slot[K: Hashable]:
     """All keys with one Lamport time, in order of arrival. `cost` is their approximate size in bytes."""
 
     ltime: int
@@ -47,7 +43,7 @@ class Slot(Generic[K]):
     cost: int = 0
 
 
-class RecentMessages(Generic[K]):
+class RecentMessages[K: Hashable]:
     """Detects duplicate messages by remembering their keys for the last `size` ticks of a Lamport clock.
 
     Deviation: Serf limits the number of slots but not their size, so a flood of messages with the same Lamport time

@@ -173,7 +173,7 @@ class ReceivedQueries:
                         return False
                 elif not self._tag_matches(now, condition, tags.get(condition.tag, "")):
                     return False
-            except (WireError, ExpressionError):
+            except WireError, ExpressionError:
                 refused["query-filter"] += 1
                 return False
         return True

@@ -4,7 +4,7 @@ import enum
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from random import Random
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias
 
 from msgspec import Struct
 
@@ -28,8 +28,6 @@ from moot.gossip.swim.delegate import Delegate
 from moot.gossip.swim.events import Ticket
 from moot.gossip.swim.members import NameIndex
 from moot.gossip.wire.keyring import NONCE_SIZE, Keyring
-
-E = TypeVar("E")
 
 SERF: Final = SerfConfig()
 PORT: Final = 7946
@@ -372,7 +370,7 @@ class VirtualPool:
             for name in self.hosts
         )
 
-    def events_of(self, kind: type[E]) -> list[tuple[float, str, E]]:
+    def events_of[E](self, kind: type[E]) -> list[tuple[float, str, E]]:
         """All events of one type as (time, name, event) tuples."""
         return [(when, name, event) for when, name, event in self.history if isinstance(event, kind)]
 

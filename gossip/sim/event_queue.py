@@ -7,9 +7,8 @@ times as fast as a heap of events.
 import heapq
 from collections.abc import Callable
 from math import ceil
-from typing import Any, TypeVarTuple
+from typing import Any
 
-Args = TypeVarTuple("Args")
 TICKS_PER_SECOND = 10_000
 
 
@@ -28,7 +27,7 @@ class EventQueue:
         self._slots: dict[int, list[tuple[Callable[..., object], tuple[Any, ...]]]] = {}
         self._ticks: list[int] = []
 
-    def at(self, when: float, call: Callable[[*Args], object], *args: *Args) -> None:
+    def at[*Args](self, when: float, call: Callable[[*Args], object], *args: *Args) -> None:
         """Schedule a call. A call scheduled in the past runs after the calls that are already due."""
         tick = ceil(when * TICKS_PER_SECOND)
         if tick / TICKS_PER_SECOND < when:
@@ -42,7 +41,7 @@ class EventQueue:
         else:
             slot.append((call, args))
 
-    def after(self, delay: float, call: Callable[[*Args], object], *args: *Args) -> None:
+    def after[*Args](self, delay: float, call: Callable[[*Args], object], *args: *Args) -> None:
         """Schedule a call `delay` seconds from now."""
         self.at(self.now + delay, call, *args)
 

@@ -80,7 +80,7 @@ class Host:
         settings: CoreSettings,
         keyring: Keyring | None,
         disk: Disk | None,
-        create_core: Callable[["Host"], Swim | Serf],
+        create_core: Callable[[Host], Swim | Serf],
     ) -> None:
         self.name = name
         self.member = settings.name

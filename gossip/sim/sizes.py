@@ -5,7 +5,7 @@ simulated members share most pages of their tables, so each page needs to be mea
 """
 
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from msgpack import Packer
 from msgspec.structs import replace
@@ -19,13 +19,11 @@ from moot.gossip.wire.codec import encode_member, encode_push_pull_header, size_
 from moot.gossip.wire.pack import pack
 from moot.gossip.wire.serf_codec import encode_serf
 
-T = TypeVar("T")
-
 PAGES_MAX: Final = 16_384
 """How many pages to remember. At this limit, all are forgotten."""
 
 
-class TableSizes(Generic[T]):
+class TableSizes[T]:
     """Adds up `size_of_row` for the rows of a table."""
 
     def __init__(self, size_of_row: Callable[[T], int]) -> None:

@@ -3,7 +3,7 @@
 import math
 from bisect import bisect_left, insort
 from collections.abc import Callable
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from moot.common.rate_limit import RateLimiter
 from moot.gossip.address import Address
@@ -25,16 +25,13 @@ ROOM_MIN = 64
 ROUNDS_PER_INTERVAL_MAX = 10
 """Rounds are at least a tenth of the interval apart, so that messages which arrive in between share a packet."""
 
-M = TypeVar("M")
-P = TypeVar("P", bound=PacketMessage)
-
 
 def retransmit_limit(mult: int, n: int) -> int:
     """How many times a broadcast is sent: `mult * ceil(log10(n + 1))` (memberlist util.go retransmitLimit)."""
     return mult * math.ceil(math.log10(n + 1))
 
 
-class Broadcast(NamedTuple, Generic[M]):
+class Broadcast[M](NamedTuple):
     """A queued message. The first three fields are its unique sort key."""
 
     sent: int
@@ -47,7 +44,7 @@ class Broadcast(NamedTuple, Generic[M]):
     done: Action | None
 
 
-class BroadcastQueue(Generic[M]):
+class BroadcastQueue[M]:
     """Messages waiting to be gossiped.
 
     `count` returns the number of members, which determines how often each message is sent.
@@ -197,7 +194,7 @@ class Gossip:
         self.queue.drop(now, about)
         self._late_copies.drop(about)
 
-    def enqueue(
+    def enqueue[P: PacketMessage](
         self, now: float, queue: BroadcastQueue[P], message: P, name: str | None, done: Action | None
     ) -> bool:
         """Put a message into our queue or one of the delegate's, and start gossiping. False if it is too long."""

@@ -70,7 +70,7 @@ class Keyring:
         """The key that encrypts outgoing messages."""
         return next(iter(self._ciphers))
 
-    def copy(self) -> "Keyring":
+    def copy(self) -> Keyring:
         """A keyring with the same keys, which can be changed without affecting this one."""
         return Keyring(self.keys, self._nonce)
 

@@ -1,20 +1,17 @@
 """Layouts describe Go's structures, so that one declaration serves for both decoding and encoding."""
 
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from moot.gossip.address import Address
 from moot.gossip.errors import LimitExceeded, WireError
 from moot.gossip.wire.limits import NAME_MAX
 from moot.gossip.wire.pack import Fields, as_fields, octets, text_of, u16
 
-T = TypeVar("T", covariant=True)
-
 PORT_KEYS = {b"Addr": b"Port", b"Target": b"Port", b"IP": b"Port", b"SourceAddr": b"SourcePort"}
 """Go's structures store the IP address and the port separately. This maps each IP field to its port field."""
 
 
-class Layout(Generic[T]):
+class Layout[T]:
     """The fields of a structure in the order of Go's declaration, each with the function that reads it.
 
     `create` is called with the values in the same order. An address and its port count as one value.

@@ -16,16 +16,15 @@ the contents of a packet, and `Cursor` to split larger input into small objects.
 """
 
 from collections.abc import Callable, Generator, Mapping, Sequence
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 import msgpack
 
 from moot.gossip.errors import CommandError, LimitExceeded, WireError
 
-T = TypeVar("T")
 Fields: TypeAlias = Mapping[bytes, object]
 """A decoded structure, keyed by Go's field names. Both strings and byte strings are represented as `bytes`."""
-Slices: TypeAlias = Generator[None, None, T]
+type Slices[T] = Generator[None, None, T]
 """A long computation. It yields every few milliseconds, so that other tasks can run, and returns the result."""
 
 ARRAY_MAX: Final = 64
@@ -72,7 +71,7 @@ class ContainerLimit:
         self.count_max = count_max
         self._count = 0
 
-    def count(self, container: T) -> T:
+    def count[T](self, container: T) -> T:
         self._count += 1
         if self._count > self.count_max:
             raise LimitExceeded("count", f"more than {self.count_max} maps, arrays and extensions")
@@ -249,7 +248,7 @@ def check_text(*texts: str) -> None:
             raise CommandError(f"{ascii(text)[:60]} is not valid text: it contains a lone surrogate") from None
 
 
-def list_of(value: object, read: Callable[[object], T]) -> list[T]:
+def list_of[T](value: object, read: Callable[[object], T]) -> list[T]:
     """Convert each element of a decoded array with `read`, treating nil as an empty array."""
     if value is None:
         return []
@@ -261,7 +260,7 @@ def list_of(value: object, read: Callable[[object], T]) -> list[T]:
 # ---- repeated, large or incomplete input
 
 
-class DecodeCache(dict[bytes, T]):
+class DecodeCache[T](dict[bytes, T]):
     """`cache[data]` is `decode(data)`, computed once. The results are shared, so they must never be changed.
 
     The cache is cleared when its entries take more than about `size_max` bytes. Errors are not cached.
@@ -285,7 +284,7 @@ class DecodeCache(dict[bytes, T]):
         return value
 
 
-def run_slices(work: Slices[T]) -> T:
+def run_slices[T](work: Slices[T]) -> T:
     """Run a `Slices` generator to completion, and return its result."""
     while True:
         try:
@@ -458,7 +457,7 @@ class Cursor:
         self.expect(2 * count if is_map else count)
         return count, is_map
 
-    def _scan(self, method: Callable[[], T]) -> Slices[T]:
+    def _scan[T](self, method: Callable[[], T]) -> Slices[T]:
         """Retry a scanner method with more input until it succeeds. The scanner resumes where it stopped."""
         while True:
             try:

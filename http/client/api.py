@@ -14,7 +14,7 @@ from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from types import UnionType
-from typing import TYPE_CHECKING, Literal, TypeVar
+from typing import TYPE_CHECKING, Literal
 from urllib.parse import quote, unquote_to_bytes, urlencode, urlsplit
 
 from moot.common.credentials import redacted, split_login
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
 
     from moot.http import schema
 
-T = TypeVar("T")
 Product = Literal["moot", "nomad", "consul"]
 """The program that serves an API."""
 VARIABLE_PREFIXES: Mapping[Product, str] = {"moot": "NOMAD", "nomad": "NOMAD", "consul": "CONSUL"}
@@ -107,7 +106,7 @@ class ProxyError(ApiError):
 class KeyChangeRefused(ApiError):
     """The agent refused a key change that is unsafe. `refusal.hints` suggest how to proceed."""
 
-    def __init__(self, refusal: "schema.KeyRefusal", body: str = "") -> None:
+    def __init__(self, refusal: schema.KeyRefusal, body: str = "") -> None:
         super().__init__(409, body, refusal.error)
         self.refusal = refusal
 
@@ -132,7 +131,7 @@ class ApiClient:
         product: Product = "moot",
         token: str = "",
         timeout: float = 10.0,
-        tls: "ssl.SSLContext | None" = None,
+        tls: ssl.SSLContext | None = None,
         server_name: str = "",
         user_agent: str = "moot",
     ) -> None:
@@ -154,10 +153,9 @@ class ApiClient:
         self.product = product
         self.timeout = timeout
         if parts.scheme == "https" and tls is None:
-            from ssl import VERIFY_X509_PARTIAL_CHAIN, create_default_context
+            from ssl import create_default_context
 
             tls = create_default_context()
-            tls.verify_flags |= VERIFY_X509_PARTIAL_CHAIN  # the default since Python 3.13
         self._tls = tls if parts.scheme == "https" else None
         self._server_name = server_name or host
         self._address = (host.encode(), port)  # bytes avoid importing `idna`
@@ -204,50 +202,50 @@ class ApiClient:
         for frame in self.stream("GET", "/v1/agent/monitor", query, end=b"}"):
             try:
                 rest += b64decode(json.loads(frame).get("Data", ""))
-            except (ValueError, TypeError, AttributeError, RecursionError):
+            except ValueError, TypeError, AttributeError, RecursionError:
                 raise ApiError(200, repr(frame[:200]), "the response is not a log") from None
             *lines, rest = rest.split(b"\n")
             yield from (line.decode("utf-8", "replace") for line in lines)
 
     # ---- moot's own endpoints
 
-    def agent(self) -> "schema.AgentSummary":
+    def agent(self) -> schema.AgentSummary:
         """Return the agent's names, addresses, state and counters."""
         from moot.http import schema
 
         return self.call("GET", "/v1/moot/agent", schema.AgentSummary)
 
-    def view(self) -> "schema.View":
+    def view(self) -> schema.View:
         """Return everything that the agent knows about each member."""
         from moot.http import schema
 
         return self.call("GET", "/v1/moot/view", schema.View)
 
-    def round_trip(self, start: str, end: str = "") -> "schema.RoundTrip":
+    def round_trip(self, start: str, end: str = "") -> schema.RoundTrip:
         """Estimate the round-trip time between two members. `end` defaults to the agent itself."""
         from moot.http import schema
 
         return self.call("GET", "/v1/moot/rtt", schema.RoundTrip, {"from": start, "to": end})
 
-    def tags(self) -> "schema.Tags":
+    def tags(self) -> schema.Tags:
         """Return the agent's tags."""
         from moot.http import schema
 
         return self.call("GET", "/v1/moot/tags", schema.Tags)
 
-    def change_tags(self, changed: Mapping[str, str], deleted: Sequence[str] = ()) -> "schema.Tags":
+    def change_tags(self, changed: Mapping[str, str], deleted: Sequence[str] = ()) -> schema.Tags:
         """Set and delete some of the agent's tags, and return all that it then has."""
         from moot.http import schema
 
         return self.call("PUT", "/v1/moot/tags", schema.Tags, body=schema.TagsBody(dict(changed), list(deleted)))
 
-    def join_each(self, addresses: Sequence[str]) -> "schema.JoinReport":
+    def join_each(self, addresses: Sequence[str]) -> schema.JoinReport:
         """Like `join`, but with a result for each address."""
         from moot.http import schema
 
         return self.call("PUT", "/v1/moot/join", schema.JoinReport, {"address": addresses})
 
-    def force_leave_each(self, names: Sequence[str], *, prune: bool = False) -> "schema.ForceLeaveReport":
+    def force_leave_each(self, names: Sequence[str], *, prune: bool = False) -> schema.ForceLeaveReport:
         """Like `force_leave`, but wait for the effect or a refutation, and return a result for each member.
 
         Many names need several requests. If a later one fails, this does not raise ApiError: the results show what
@@ -275,13 +273,13 @@ class ApiClient:
                 break
         return report
 
-    def leave(self, *, timeout: float | None = None) -> "schema.Left":
+    def leave(self, *, timeout: float | None = None) -> schema.Left:
         """Make the agent leave the pool gracefully and exit. Returns once the leave has been gossiped."""
         from moot.http import schema
 
         return self.call("PUT", "/v1/moot/leave", schema.Left, timeout=timeout)
 
-    def event(self, name: str, payload: bytes = b"", *, coalesce: bool = False) -> "schema.EventSent":
+    def event(self, name: str, payload: bytes = b"", *, coalesce: bool = False) -> schema.EventSent:
         """Send a user event to the pool."""
         from moot.http import schema
 
@@ -297,7 +295,7 @@ class ApiClient:
         nodes: Sequence[str] = (),
         tags: Mapping[str, str] | None = None,
         relay_factor: int = 0,
-    ) -> "Generator[schema.QueryReply, None, None]":
+    ) -> Generator[schema.QueryReply]:
         """Send a query, and yield the replies as they arrive. The request is sent when the iteration starts.
 
         The first item is a QueryAsked and the last a QueryDone; between them come QueryAck and QueryResponse.
@@ -324,13 +322,13 @@ class ApiClient:
                     return
         raise Unreachable(self.url, INCOMPLETE)
 
-    def keys(self, *, show: bool = False) -> "schema.KeyListing":
+    def keys(self, *, show: bool = False) -> schema.KeyListing:
         """List the pool's keys by id, and the members that have them. Set `show` to include the keys themselves."""
         from moot.http import schema
 
         return self.call("GET", "/v1/moot/keys", schema.KeyListing, {"show": int(show)}, KEYS_TIMEOUT)
 
-    def change_keys(self, operation: "schema.KeyOperation", key: str, *, force: bool = False) -> "schema.KeyChange":
+    def change_keys(self, operation: schema.KeyOperation, key: str, *, force: bool = False) -> schema.KeyChange:
         """Install, use or remove a key, given as base64 or by its id.
 
         Raises KeyChangeRefused. If an installation is only too early, `refusal.wait.seconds` is the remaining time.
@@ -357,7 +355,7 @@ class ApiClient:
         with self._send(method, path, query, self.timeout if timeout is None else timeout, body) as response:
             return response.read()
 
-    def call(
+    def call[T](
         self,
         method: str,
         path: str,
@@ -369,7 +367,7 @@ class ApiClient:
         """Like `request`, but decode the response as `kind`."""
         return self.decode(path, self.request(method, path, query, timeout, body), kind)
 
-    def decode(self, path: str, raw: bytes, kind: type[T] | UnionType) -> T:
+    def decode[T](self, path: str, raw: bytes, kind: type[T] | UnionType) -> T:
         """Decode JSON that came from a path. Unknown keys are ignored. Raises NotAnAgent if it is not a `kind`."""
         import msgspec
 
@@ -381,7 +379,7 @@ class ApiClient:
             raise NotAnAgent(self.url, raw, f"its response to {path} is invalid ({str(error)[:200]})") from None
         return decoded
 
-    def get(self, path: str, kind: type[T], query: Query = (), timeout: float | None = None) -> T:
+    def get[T](self, path: str, kind: type[T], query: Query = (), timeout: float | None = None) -> T:
         """Like `call` with GET, but without msgspec: `kind` is `dict`, `list` or `str`, and items are not checked."""
         return self._parse(self.request("GET", path, query, timeout), kind)
 
@@ -390,7 +388,7 @@ class ApiClient:
         with self._send("GET", path, (), self.timeout, None) as response:
             return self._parse(response.read(), list), response.is_filtered
 
-    def _parse(self, raw: bytes, kind: type[T]) -> T:
+    def _parse[T](self, raw: bytes, kind: type[T]) -> T:
         with suppress(ValueError, RecursionError):
             if isinstance(value := json.loads(raw), kind):
                 return value
@@ -404,7 +402,7 @@ class ApiClient:
         timeout: float = STREAM_TIMEOUT,
         body: object = None,
         end: bytes = b"\n",
-    ) -> Generator[bytes, None, None]:
+    ) -> Generator[bytes]:
         """Yield the parts of a streamed response as they arrive, each including the delimiter `end`."""
         with self._send(method, path, query, max(self.timeout, timeout), body) as response:
             yield from iter(partial(response.read, end), b"")
@@ -479,7 +477,7 @@ class EventFollower:
         self.is_connected = False
         """Whether the agent responded to the most recent connection attempt."""
 
-    def __iter__(self) -> "Iterator[schema.Event]":
+    def __iter__(self) -> Iterator[schema.Event]:
         from moot.http import schema
 
         self.is_connected = False

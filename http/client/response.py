@@ -118,7 +118,7 @@ class ClientResponse:
         self._received += len(data)
         try:
             self._parser.feed_data(data)
-        except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+        except httptools.HttpParserError, httptools.HttpParserUpgrade:
             raise ConnectionError(NOT_HTTP) from None
         if self._message.has_headers and _is_interim(self._parser.get_status_code()):
             self._message.reset()

@@ -64,7 +64,7 @@ class CheckContext:
     def excuses(self) -> Excuses:
         return self._excuses(self.epochs)
 
-    def with_shortest(self, seconds: float) -> "CheckContext":
+    def with_shortest(self, seconds: float) -> CheckContext:
         changed = copy(self)
         changed.shortest = seconds
         return changed
@@ -78,12 +78,12 @@ class CheckContext:
 
     # excuses
 
-    def leniently(self) -> "CheckContext":
+    def leniently(self) -> CheckContext:
         changed = copy(self)
         changed.is_lenient = True
         return changed
 
-    def without_excusing_noise(self) -> "CheckContext":
+    def without_excusing_noise(self) -> CheckContext:
         changed = copy(self)
         changed.excuses_noise = False
         return changed
@@ -93,12 +93,12 @@ class CheckContext:
         """Whether noise excuses wrong views and values."""
         return self.is_lenient and self.excuses_noise
 
-    def with_overloads_excused(self) -> "CheckContext":
+    def with_overloads_excused(self) -> CheckContext:
         changed = copy(self)
         changed.excuses_overloads = True
         return changed
 
-    def with_slack(self, seconds: float) -> "CheckContext":
+    def with_slack(self, seconds: float) -> CheckContext:
         changed = copy(self)
         changed.slack = seconds
         return changed
@@ -148,7 +148,7 @@ class CheckContext:
             raise NotApplicable(f"the lab cannot observe {' and '.join(need.noun for need in missing)} of {programs}")
         return found
 
-    def observed_by(self, needs: Collection[Observable]) -> "CheckContext":
+    def observed_by(self, needs: Collection[Observable]) -> CheckContext:
         """A copy whose observers are those that supply all of `needs`. Raises NotApplicable."""
         narrowed = copy(self)
         narrowed.observers = self.supplying(needs)

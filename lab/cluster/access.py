@@ -26,7 +26,7 @@ def reachable_clusters(*, with_experiments: bool = True) -> list[str]:
     """The names of the running clusters. There are none if the state folder is unusable, as after `su`."""
     try:
         return running_clusters() if with_experiments else default_clusters()
-    except (ConfigError, OSError):
+    except ConfigError, OSError:
         return []
 
 

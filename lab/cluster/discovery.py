@@ -115,7 +115,7 @@ def check_format(folder: Path) -> None:
     for name in (STOPPED, RUNNING, RUN):
         try:
             found = json.loads((folder / name).read_bytes()).get("format", 1)
-        except (OSError, ValueError, RecursionError, AttributeError):  # whoever needs the file reports that
+        except OSError, ValueError, RecursionError, AttributeError:  # whoever needs the file reports that
             continue
         if found != FORMAT:
             raise ConfigError(
@@ -152,7 +152,7 @@ def purpose_of(folder: Path) -> Purpose:
     """A folder that does not say counts as the user's, which is the kind that moot never discards by itself."""
     try:
         return Purpose((folder / PURPOSE).read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return Purpose.USER
 
 

@@ -5,21 +5,18 @@ msgspec's own JSON codec is not used, because it rejects the lone surrogates tha
 
 import json
 from collections.abc import AsyncIterable, AsyncIterator
-from typing import TypeVar
 
 from msgspec import to_builtins
 
 from moot.common.decoding import convert
 from moot.lab.language.amounts import decode_seconds
 
-T = TypeVar("T")
-
 
 def encode_line(message: object) -> bytes:
     return json.dumps(to_builtins(message), separators=(",", ":")).encode() + b"\n"
 
 
-def decode_line(line: bytes | str, kind: type[T]) -> T:
+def decode_line[T](line: bytes | str, kind: type[T]) -> T:
     """Raises ValueError if the line is not a message of this type."""
     return convert(json.loads(line), kind, dec_hook=decode_seconds)
 

@@ -18,7 +18,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 from hashlib import blake2b
-from typing import Annotated, Final, Literal, TypeAlias, TypeVar
+from typing import Annotated, Final, Literal, TypeAlias
 
 from msgspec import DecodeError, Meta, Struct, ValidationError, to_builtins
 from msgspec.structs import force_setattr
@@ -43,7 +43,6 @@ from moot.lab.language.syntax import format_operation
 
 FORMAT: Final = 4
 BackendKind: TypeAlias = Literal["simulator", "real"]
-R = TypeVar("R", bound=Record)
 _encode: Final = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
 _decode_plain: Final[Callable[[str | bytes], Record]] = json_decoder(Record).decode
 
@@ -70,7 +69,7 @@ class History(Struct, tag_field="moot-history", tag=FORMAT):
     def add(self, record: Record) -> None:
         self.records.append(record)
 
-    def of(self, kind: type[R]) -> list[R]:
+    def of[R: Record](self, kind: type[R]) -> list[R]:
         """The records of one type, in order, as in `of(Command)`."""
         return [record for record in self.records if isinstance(record, kind)]
 
@@ -178,7 +177,7 @@ def decode_record(line: str | bytes) -> Record:
     """Parse one line into a record. Raises ConfigError."""
     try:
         return _decode_plain(line)
-    except (DecodeError, ValueError, RecursionError):  # also for the few lines with a `display` or lone surrogates
+    except DecodeError, ValueError, RecursionError:  # also for the few lines with a `display` or lone surrogates
         fields = _object(line)
     fields.pop("display", None)
     try:
@@ -240,7 +239,7 @@ def _decode_header(line: str) -> History:
 def _object(line: str | bytes) -> dict[str, object]:
     try:  # use json, because msgspec rejects the lone surrogates that represent non-UTF-8 bytes in names
         fields = json.loads(line)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise ConfigError("not JSON") from None
     if not isinstance(fields, dict):
         raise ConfigError("not a JSON object")

@@ -20,7 +20,7 @@ class Metadata(Struct, frozen=True, array_like=True, forbid_unknown_fields=True)
     versions: tuple[int, ...] = ()
 
     @classmethod
-    def of(cls, tags: Mapping[str, str], versions: Sequence[int] = ()) -> "Metadata":
+    def of(cls, tags: Mapping[str, str], versions: Sequence[int] = ()) -> Metadata:
         """The result is the same whether or not the tags have passed through JSON."""
         served = {without_surrogates(name): without_surrogates(value) for name, value in sorted(tags.items())}
         return cls(blake2b(json.dumps(served, sort_keys=True).encode(), digest_size=4).hexdigest(), tuple(versions))

@@ -80,7 +80,7 @@ class Claim(enum.StrEnum):
     BUSY = "busy"
 
     @classmethod
-    def of(cls, status: Status) -> "Claim":
+    def of(cls, status: Status) -> Claim:
         """The claim of a view that gives a member this status."""
         return cls.UNLISTED if status is Status.NONE else cls(status.value)
 

@@ -171,7 +171,7 @@ def check_operations(
 def _check_operation(operation: Operation, roster: Roster, check: Callable[[Operation, Roster], None]) -> None:
     try:
         resolved = roster.resolve(operation)
-    except (ConfigError, Refused):
+    except ConfigError, Refused:
         return  # only the run can resolve it, or it records the refusal as a failed command
     try:
         supported(resolved, lambda each: check(each, roster))

@@ -6,7 +6,7 @@ selectors contain only names; see `Roster.resolve`. Backends and records get res
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Annotated, Final, Literal, TypeAlias, TypeVar, assert_never
+from typing import Annotated, Final, Literal, TypeAlias, assert_never
 
 from msgspec import Meta, Struct
 from msgspec.structs import replace
@@ -328,7 +328,6 @@ Request: TypeAlias = Leave | Join | Tag | ForceLeave | Prune | SendEvent | SendQ
 Lengthy: TypeAlias = StartOperation | Add | Request
 """The operations that take time. All others take effect at once."""
 Operation: TypeAlias = Fault | Heal | Clear | ProcessOperation | Add | Request
-Op = TypeVar("Op", bound=Operation)
 
 
 def check_not_custom(operation: Operation, program: str) -> None:
@@ -392,7 +391,7 @@ def inverse(operation: Operation) -> Operation | None:
             assert_never(operation)
 
 
-def map_selectors(operation: Op, convert: Callable[[Selector], Selector]) -> Op:
+def map_selectors[Op: Operation](operation: Op, convert: Callable[[Selector], Selector]) -> Op:
     """Copy an operation, with each selector replaced by what `convert` returns. `ALL` stays as it is."""
 
     def converted(selector: Selector) -> Selector:

@@ -89,7 +89,7 @@ class Roster:
             changed.append(replace(agent, group=replace(agent.group, binary=binary, config=config)))
         return changed
 
-    def after(self, operation: Operation) -> "Roster":
+    def after(self, operation: Operation) -> Roster:
         """The roster after an operation, which need not be resolved. This one stays unchanged. Raises ConfigError."""
         if not isinstance(operation, op.Add | op.Clone):
             return self

@@ -8,7 +8,7 @@ fault to that protocol, and `port NAME` to one port of the members' program. Arg
 import re
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Final, NamedTuple, TypeVar, assert_never
+from typing import Final, NamedTuple, assert_never
 from urllib.parse import quote, unquote, unquote_to_bytes
 
 from msgspec.structs import replace
@@ -22,8 +22,6 @@ from moot.lab.language.amounts import format_share, parse_seconds, parse_share
 from moot.lab.language.operations import Links, Operation, Protocol
 from moot.lab.language.selectors import ALL, Selector, check_name, format_selector, parse_selector
 
-Word = TypeVar("Word", bound=str)
-S = TypeVar("S", bound=op.StartOperation)
 PROTOCOLS: Final[tuple[Protocol, ...]] = ("udp", "tcp")
 MESSAGE_KINDS: Final = tuple(MessageKind)
 _LINKS: Final = "[LINKS] [udp|tcp] [port NAME]"
@@ -50,7 +48,7 @@ class _Arguments:
             raise _WrongForm
         return self.rest.popleft()
 
-    def one_of(self, choices: Sequence[Word]) -> Word | None:
+    def one_of[Word: str](self, choices: Sequence[Word]) -> Word | None:
         """The next word, if it is one of the choices."""
         for choice in choices:
             if self.rest and self.rest[0] == choice:
@@ -168,7 +166,7 @@ def _read_heal(args: _Arguments) -> op.Heal:
     return op.Heal(kind, protocol=args.one_of(PROTOCOLS), port=args.port(), dropped=dropped)
 
 
-def _read_start(kind: type[S], args: _Arguments) -> S:
+def _read_start[S: op.StartOperation](kind: type[S], args: _Arguments) -> S:
     members = args.members()
     via = args.members() if args.flag("via") else ()
     return kind(members, via, fresh=args.flag("fresh"))

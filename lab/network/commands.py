@@ -17,7 +17,7 @@ OUTPUT_MAX: Final = 4 * 1024 * 1024
 EXIT_POLL_INTERVAL: Final = 0.01
 
 
-def start_command(command: Execute, prepare: Callable[[], None] | None = None) -> "subprocess.Popen[bytes]":
+def start_command(command: Execute, prepare: Callable[[], None] | None = None) -> subprocess.Popen[bytes]:
     """Start a command in a process group of its own. This blocks briefly. Raises OSError.
 
     The new process calls `prepare` first, which must take no lock. If that fails, this raises SubprocessError.
@@ -34,7 +34,7 @@ def start_command(command: Execute, prepare: Callable[[], None] | None = None) -
     )
 
 
-async def finish_command(process: "subprocess.Popen[bytes]") -> subprocess.CompletedProcess[bytes]:
+async def finish_command(process: subprocess.Popen[bytes]) -> subprocess.CompletedProcess[bytes]:
     """Collect the output of a command from `start_command`. Its exit, or a cancellation, kills its process group."""
     stdout = bytearray()
     stderr = bytearray()
@@ -65,7 +65,7 @@ async def finish_command(process: "subprocess.Popen[bytes]") -> subprocess.Compl
     return subprocess.CompletedProcess(process.args, process.returncode, bytes(stdout), bytes(stderr))
 
 
-async def _wait_for_exit(process: "subprocess.Popen[bytes]") -> None:
+async def _wait_for_exit(process: subprocess.Popen[bytes]) -> None:
     """With a pidfd, this does not reap the process, so that the id of its group cannot be reused yet."""
     if sys.platform == "linux" and hasattr(os, "pidfd_open"):  # conda's Python lacks it
         exited = os.pidfd_open(process.pid)

@@ -76,7 +76,7 @@ def verdicts_in(file: Path, header: str) -> str:
         page = file.read_text(encoding="utf-8")
         packed = page.rpartition(_HISTORY_TAG)[2].partition("<")[0]
         is_same_run = gzip.decompress(base64.b64decode(packed)).startswith(f"{header}\n".encode())
-    except (OSError, ValueError, EOFError, zlib.error):
+    except OSError, ValueError, EOFError, zlib.error:
         return ""
     section = re.search(r'^ *<section id="verdicts".*?</section>', page, re.DOTALL | re.MULTILINE)
     return section[0] if section and is_same_run else ""

@@ -255,7 +255,7 @@ class ForkServer:
             length, fds, _, _ = socket.recv_fds(self._control, LENGTH_SIZE, INHERITED_MAX)
             length += self._read(LENGTH_SIZE - len(length))
             return self._read(int.from_bytes(length)), fds
-        except (EOFError, ConnectionResetError):
+        except EOFError, ConnectionResetError:
             return b"", []
 
     def _read(self, size: int) -> bytes:

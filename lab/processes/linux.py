@@ -1,4 +1,4 @@
-"""The Linux calls behind namespaces. Python has `os.unshare` and `os.setns` only since 3.12. All raise OSError."""
+"""The Linux calls behind namespaces. All raise OSError."""
 
 import ctypes
 import enum
@@ -31,12 +31,12 @@ class Namespace(enum.IntFlag):
 
 def unshare(kinds: Namespace) -> None:
     """Move the calling thread into new namespaces. A new PID namespace applies only to the thread's children."""
-    _check(_libc.unshare(int(kinds)))
+    os.unshare(kinds)
 
 
 def enter(namespace: int) -> None:
     """Move the calling thread into the namespace that a file descriptor refers to."""
-    _check(_libc.setns(namespace, 0))
+    os.setns(namespace)
 
 
 def enter_at(path: str) -> None:

@@ -59,7 +59,7 @@ def _examine(file: str, executable: str, version_argument: str, _changed_at: flo
 def _version(command: tuple[str, str]) -> str:
     try:
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=TIMEOUT, check=False)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     found = re.search(rb"\d+\.\d+\.\d+[\w.-]*", done.stdout + done.stderr)
     return found[0].decode() if found else ""

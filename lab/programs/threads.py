@@ -2,14 +2,11 @@
 
 import math
 from collections.abc import Callable
-from typing import TypeVar
 
 import trio
 
-T = TypeVar("T")
 
-
-async def in_thread(work: Callable[[], T]) -> T:
+async def in_thread[T](work: Callable[[], T]) -> T:
     """Run a function in its own thread, which is abandoned on cancellation.
 
     There is no limit on these threads, because requests to paused agents must not delay the others.

@@ -65,7 +65,7 @@ class Reported(NamedTuple):
     observer_log: Sequence[LogLine] = ()
 
     @classmethod
-    def of(cls, result: Result, replay: str) -> "Reported":
+    def of(cls, result: Result, replay: str) -> Reported:
         evidence = headline_of(result).evidence
         violation = locate(evidence, result.history) if evidence else None
         try:
@@ -131,7 +131,7 @@ class _Experiment(NamedTuple):
     speed: float
 
     @classmethod
-    def of(cls, result: Result) -> "_Experiment":
+    def of(cls, result: Result) -> _Experiment:
         history = result.history
         return cls(result.scenario.name, tuple(_programs(history)), history.backend, history.speed)
 

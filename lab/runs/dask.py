@@ -31,7 +31,7 @@ class _Returned(NamedTuple):
     files: dict[Path, bytes]
 
 
-def run_on_workers(trials: Sequence[Trial], scheduler: str, options: RunOptions) -> Generator[Result, None, None]:
+def run_on_workers(trials: Sequence[Trial], scheduler: str, options: RunOptions) -> Generator[Result]:
     """Like `run_on_agents`, on the workers of the Dask scheduler at an address. Raises MootError.
 
     Closing the generator ends the runs that are in progress, without results.

@@ -16,11 +16,10 @@ from functools import partial
 from multiprocessing import resource_tracker
 from multiprocessing.connection import Connection
 from queue import Empty, SimpleQueue
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias
 
 from moot.lab.processes.orphans import die_with
 
-R = TypeVar("R")
 JOIN_TIME: Final = 1.0
 """How many seconds a thread gets to end, once its worker is dead."""
 _Calls: TypeAlias = SimpleQueue[tuple[Future[Any], Callable[[], Any]] | None]
@@ -58,7 +57,7 @@ class _Pool(Executor):
     def __init__(self, calls: _Calls) -> None:
         self._calls = calls
 
-    def submit(self, fn: Callable[..., R], /, *arguments: Any, **keywords: Any) -> Future[R]:
+    def submit[R](self, fn: Callable[..., R], /, *arguments: Any, **keywords: Any) -> Future[R]:
         future: Future[R] = Future()
         self._calls.put((future, partial(fn, *arguments, **keywords)))
         return future
@@ -74,7 +73,7 @@ def _forward(calls: _Calls, pipe: Connection) -> None:
             try:
                 pipe.send(call)
                 answer = pipe.recv()
-            except (EOFError, OSError):
+            except EOFError, OSError:
                 answer = BrokenExecutor()
             except Exception as error:  # the call or its answer cannot be pickled
                 answer = error
@@ -91,7 +90,7 @@ def _serve(pipe: Connection, parent: int) -> None:
             pipe.send(_answer(pipe.recv()))
 
 
-def _answer(call: Callable[[], R]) -> R | Exception:
+def _answer[R](call: Callable[[], R]) -> R | Exception:
     try:
         return call()
     except Exception as error:  # the parent raises it

@@ -15,7 +15,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import groupby
 from operator import attrgetter
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from moot.common.text import count, natural
 from moot.lab.history.history import History
@@ -37,8 +37,6 @@ PARTS_MAX: Final = 6
 """A set of members with more parts than this is counted. `1-3,5` has two."""
 QUIET_MIN: Final = 5.0
 """After this many seconds between two operations, the absence of changes gets a row."""
-T = TypeVar("T")
-Key = TypeVar("Key")
 
 
 class Row(NamedTuple):
@@ -161,7 +159,7 @@ class _Lists:
                     yield entry
 
 
-def _headings(history: History, wording: "_Wording") -> Iterator[Row]:
+def _headings(history: History, wording: _Wording) -> Iterator[Row]:
     for record in history.records:
         if isinstance(record, Command):
             yield Row(record.began, record.began, wording.operation(record), is_heading=True)
@@ -187,7 +185,7 @@ def _majority_rows(world: World) -> Iterator[Row]:
             yield Row(ended, ended, f"the majority{place_of(loss.server)} was regained after {ended - began:.1f}s")
 
 
-def _last_rows(lists: _Lists, wording: "_Wording") -> Iterator[Row]:
+def _last_rows(lists: _Lists, wording: _Wording) -> Iterator[Row]:
     up = [process for process in lists.world.processes if process.exit is None]
     entries = lists.last_entries(filter(lists.is_known, up), running={process.member for process in up})
     yield from wording.last_entries(entries, lists.end)
@@ -202,7 +200,7 @@ def _stale_at_end(history: History) -> Iterator[StaleEntries]:
         yield from state.stale_entries(state.views)
 
 
-def _grouped(items: Iterable[T], key: Callable[[T], Key]) -> defaultdict[Key, list[T]]:
+def _grouped[T, Key](items: Iterable[T], key: Callable[[T], Key]) -> defaultdict[Key, list[T]]:
     groups = defaultdict(list)
     for item in items:
         groups[key(item)].append(item)

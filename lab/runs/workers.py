@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import BrokenExecutor, Executor, Future, wait
 from contextlib import contextmanager
 from math import ceil
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
@@ -15,7 +15,6 @@ from moot.common.durations import go_duration
 from moot.common.errors import ConfigError, MootError
 from moot.lab.runs.process_pool import process_pool
 
-R = TypeVar("R")
 PROGRESS_INTERVAL: Final = 10.0
 """Seconds between the lines of progress if stderr is not a terminal."""
 SIGNAL_INTERVAL: Final = 0.1
@@ -43,7 +42,7 @@ def workers(jobs: int, dask: str | None = None) -> Iterator[Executor]:
             raise MootError("a worker process died; if memory ran out, try fewer --jobs") from None
 
 
-def wait_interruptibly(future: Future[R]) -> None:
+def wait_interruptibly[R](future: Future[R]) -> None:
     """Wait until a future is done, and let signal handlers run meanwhile."""
     # Only the main thread runs handlers, and it is not woken if another thread receives the signal. That often
     # happens to the SIGHUP of a closed terminal.
@@ -51,7 +50,7 @@ def wait_interruptibly(future: Future[R]) -> None:
         wait([future], SIGNAL_INTERVAL)
 
 
-def with_progress(results: Iterator[R], total: int, title: str) -> Iterator[R]:
+def with_progress[R](results: Iterator[R], total: int, title: str) -> Iterator[R]:
     """Yield the results of `Executor.map`, and show the progress and the remaining time on stderr.
 
     Closing the iterator cancels the calls that have not started.
@@ -63,7 +62,7 @@ def with_progress(results: Iterator[R], total: int, title: str) -> Iterator[R]:
         yield from progress
 
 
-def _with_progress_lines(results: Iterator[R], total: int, title: str) -> Iterator[R]:
+def _with_progress_lines[R](results: Iterator[R], total: int, title: str) -> Iterator[R]:
     began = printed_at = time.monotonic()
     for done, result in enumerate(results, 1):
         now = time.monotonic()
@@ -77,13 +76,13 @@ def _with_progress_lines(results: Iterator[R], total: int, title: str) -> Iterat
 class _InThisProcess(Executor):
     """Runs a submitted call at once, and each call of `map` when its result is needed."""
 
-    def submit(self, fn: Callable[..., R], /, *arguments: Any, **keywords: Any) -> Future[R]:
+    def submit[R](self, fn: Callable[..., R], /, *arguments: Any, **keywords: Any) -> Future[R]:
         future: Future[R] = Future()
         future.set_result(fn(*arguments, **keywords))
         return future
 
-    def map(self, fn: Callable[..., R], *iterables: Iterable[Any], **_: Any) -> Iterator[R]:
-        return map(fn, *iterables)
+    def map[R](self, fn: Callable[..., R], *iterables: Iterable[Any], **_: Any) -> Iterator[R]:
+        return map(fn, *iterables, strict=False)
 
 
 def dask_threads(address: str) -> int:

@@ -29,7 +29,7 @@ class Size(NamedTuple):
     seconds: float
 
     @classmethod
-    def of(cls, scenario: Scenario) -> "Size":
+    def of(cls, scenario: Scenario) -> Size:
         operations = sum(len(step.do) for step in scenario.steps if isinstance(step, Step))
         return cls(operations, scenario.cluster.size, len(scenario.steps), scenario.least_seconds)
 

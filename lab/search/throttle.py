@@ -26,7 +26,7 @@ class Usage(NamedTuple):
     """The CPU time of this process. It plays and judges all runs, and can use only one core for that."""
 
     @classmethod
-    def read(cls) -> "Usage":
+    def read(cls) -> Usage:
         resources = Resources()
         return cls(time.monotonic(), resources.cpu_budgets(), resources.free_memory(), time.process_time())
 

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import Future
 from functools import partial
 from math import inf
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -24,7 +24,6 @@ from moot.lab.language.views import Views
 from moot.lab.session.session import POLL_INTERVAL, Session
 from moot.lab.session.simulator import SimulatedBackend
 
-T = TypeVar("T")
 PROGRESS_INTERVAL: Final = 5.0
 """The seconds of CPU time between two calls of `on_progress`."""
 
@@ -85,7 +84,7 @@ class SimulatedSession(Session):
             partial(self._interpreter.run, operation, allow_failure=allow_failure, background=background)
         )
 
-    def _spawn(self, task: Callable[[], Awaitable[T]]) -> Future[T]:
+    def _spawn[T](self, task: Callable[[], Awaitable[T]]) -> Future[T]:
         """Run a task as far as it gets without any time passing."""
         future: Future[T] = Future()
 

@@ -15,7 +15,7 @@ class _Suspend:
     def __init__(self, condition: Condition) -> None:
         self._condition = condition
 
-    def __await__(self) -> Generator[Condition, None, None]:
+    def __await__(self) -> Generator[Condition]:
         yield self._condition
 
 

@@ -25,7 +25,7 @@ class Clocks(NamedTuple):
     cpu: float
 
     @classmethod
-    def read(cls) -> "Clocks":
+    def read(cls) -> Clocks:
         return cls(time.monotonic(), time.time(), time.process_time())
 
 

@@ -9,7 +9,7 @@ if TYPE_CHECKING:  # every run of pytest loads this module, so it must stay ligh
 
 
 class WatchedCluster(Protocol):
-    def snapshot(self, folder: "Path") -> "Snapshot":
+    def snapshot(self, folder: Path) -> Snapshot:
         """See `BaseCluster.snapshot`."""
 
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache, cached_property
 from math import inf
 from operator import attrgetter
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -33,7 +33,6 @@ SPREADING: Final = 4.0
 _EXPLAINING: Final = ALWAYS_EXCUSING | {ExcuseKind.DEGRADED_MEMBER, ExcuseKind.NOISE}
 _TIME: Final = attrgetter("at")
 _BEGAN: Final = attrgetter("began")
-T = TypeVar("T")
 
 
 class Trigger(NamedTuple):
@@ -287,11 +286,11 @@ def _latest(triggers: Iterable[Trigger], since: float, until: float) -> Trigger 
     return max((each for each in triggers if since <= each.at <= until + 2 * RESOLUTION), key=_TIME, default=None)
 
 
-def _between(items: Sequence[T], since: float, until: float, time: Callable[[T], float] = _TIME) -> Sequence[T]:
+def _between[T](items: Sequence[T], since: float, until: float, time: Callable[[T], float] = _TIME) -> Sequence[T]:
     """The part of a sorted list that lies in an interval."""
     return items[bisect_left(items, since, key=time) : bisect_right(items, until, key=time)]
 
 
-def _newest_first(items: Sequence[T], until: float, time: Callable[[T], float] = _TIME) -> Iterator[T]:
+def _newest_first[T](items: Sequence[T], until: float, time: Callable[[T], float] = _TIME) -> Iterator[T]:
     """Walk backwards through a sorted list from a time on, without copying it."""
     return map(items.__getitem__, reversed(range(bisect_right(items, until, key=time))))

@@ -2,16 +2,14 @@
 
 from collections.abc import Iterable
 from math import inf
-from typing import Generic, TypeVar
 
 from moot.lab.world.processes import Span
 
-Item = TypeVar("Item")
 FEW = 64
 """Looking at so many items is faster than a search."""
 
 
-class IntervalTree(Generic[Item]):
+class IntervalTree[Item]:
     """A fixed collection of items, each with a span; see Cormen et al., Introduction to Algorithms, "Interval trees".
 
     The tree is a list that is sorted by span. The root of any part of it is in the middle of that part.

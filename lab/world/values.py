@@ -7,7 +7,7 @@ program's own identifier of a member, `leader` names a member by its name, its a
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple, Protocol, TypeVar
+from typing import Final, NamedTuple, Protocol
 
 from moot.common.errors import ConfigError
 from moot.common.text import printable
@@ -38,10 +38,7 @@ class Identity(Protocol):
     def id(self) -> str: ...
 
 
-Named = TypeVar("Named", bound=Identity)
-
-
-def named_by(value: str, candidates: Sequence[Named]) -> list[Named]:
+def named_by[Named: Identity](value: str, candidates: Sequence[Named]) -> list[Named]:
     """The candidates that belong to the one member that a value names, as in `rabbit@moot-3` or `10.0.0.3:80`."""
 
     def mentions(word: str) -> bool:

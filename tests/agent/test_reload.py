@@ -122,7 +122,7 @@ def is_served(connection: socket.socket, request: bytes) -> bool:
     try:
         connection.sendall(request)
         return bool(connection.recv(65_536))
-    except (ConnectionError, ssl.SSLError):
+    except ConnectionError, ssl.SSLError:
         return False
 
 

@@ -27,7 +27,7 @@ GREEN = "\x1b[32m"
 class Terminal:
     """One command on a terminal of its own; `screen` is all that it has printed."""
 
-    def __init__(self, process: "subprocess.Popen[bytes]", fd: int) -> None:
+    def __init__(self, process: subprocess.Popen[bytes], fd: int) -> None:
         self.process = process
         self._fd = fd
         self.screen = ""

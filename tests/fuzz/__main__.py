@@ -27,7 +27,7 @@ def main() -> int:
     if arguments.seconds < 1:
         parser.error("--seconds must be at least 1")
     if importlib.util.find_spec("atheris") is None:
-        print("The fuzzers were skipped: `make env` installs atheris only on x86-64 Linux, up to Python 3.13.")
+        print("The fuzzers were skipped: `make env` installs atheris only on x86-64 Linux, with Python 3.14.")
         return int(os.environ.get("MOOT_REQUIRE_PEERS") == "1")
     passed = [fuzz(name, arguments.seconds) for name in arguments.targets or NAMES]
     return 0 if all(passed) else 1

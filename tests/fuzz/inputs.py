@@ -4,9 +4,7 @@ Unlike a length prefix, a separator stays valid when the fuzzer inserts or remov
 """
 
 from collections.abc import Sequence
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 SEPARATOR: Final = b"\n----\n"
 PARTS_MAX: Final = 16
@@ -17,7 +15,7 @@ def join(setup: int, *parts: bytes) -> bytes:
     return b"%d%b" % (setup, SEPARATOR.join(parts))
 
 
-def split(data: bytes, setups: Sequence[T]) -> tuple[T, list[bytes]]:
+def split[T](data: bytes, setups: Sequence[T]) -> tuple[T, list[bytes]]:
     """The setup and the parts of any input. There is at least one part."""
     index = data[0] - ord("0") if data else 0
     return setups[index % len(setups)], data[1:].split(SEPARATOR)[:PARTS_MAX]

@@ -100,7 +100,7 @@ def _packed_values(data: bytes) -> list[tuple[int, int]]:
             unpacker.skip()
             start = key.start() + unpacker.tell()
             unpacker.skip()
-        except (msgpack.UnpackException, ValueError):
+        except msgpack.UnpackException, ValueError:
             continue
         spans.append((start, key.start() + unpacker.tell()))
     return spans

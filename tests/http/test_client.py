@@ -5,7 +5,6 @@ import re
 from base64 import b64encode
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TypeVar
 
 import pytest
 import trio
@@ -17,12 +16,11 @@ from tests.http.servers import RunningServer, serving, serving_api
 from tests.support.pool import until
 from tests.support.rpc import answering
 
-T = TypeVar("T")
 OK = b"HTTP/1.0 200 OK\r\n\r\n"
 EARLY_HINTS = b"HTTP/1.1 103 Early Hints\r\nLink: </x>\r\n\r\n"
 
 
-async def in_thread(live: RunningServer, call: Callable[[ApiClient], T]) -> T:
+async def in_thread[T](live: RunningServer, call: Callable[[ApiClient], T]) -> T:
     """Call the blocking client in a thread."""
     return await trio.to_thread.run_sync(call, ApiClient(f"http://{live.address}"))
 

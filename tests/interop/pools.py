@@ -37,7 +37,7 @@ def view_of(host: str) -> dict[str, str]:
     try:
         with RpcClient(f"{host}:{SERF_RPC_PORT}") as client:
             return {member.name: member.status for member in client.members()}
-    except (OSError, MootError):
+    except OSError, MootError:
         return {}
 
 
@@ -93,7 +93,7 @@ class SerfAgent:
     def view(self) -> dict[str, str]:
         return view_of(self.host)
 
-    def join(self, other: "SerfAgent") -> None:
+    def join(self, other: SerfAgent) -> None:
         """Join with retries, because serf's local profile has a timeout of one second."""
 
         def joined() -> bool:

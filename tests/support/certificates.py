@@ -32,7 +32,7 @@ class Pair:
 class Authority:
     """Signs certificates. Its own certificate is in `ca_file`, signed by `issuer` or by itself."""
 
-    def __init__(self, folder: Path, name: str = "ca", issuer: "Authority | None" = None) -> None:
+    def __init__(self, folder: Path, name: str = "ca", issuer: Authority | None = None) -> None:
         self._folder = folder
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._subject = _name(name)
@@ -67,7 +67,7 @@ class Authority:
         life: tuple[datetime.datetime, datetime.datetime] = (NOW - DAY, NOW + 300 * DAY),
         usages: Sequence[x509.ObjectIdentifier] = BOTH,
         passphrase: bytes = b"",
-        chain: Sequence["Authority"] = (),
+        chain: Sequence[Authority] = (),
     ) -> Pair:
         """A certificate for the IPs and names; those of `chain` follow it in its file.
 

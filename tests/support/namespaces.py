@@ -36,7 +36,7 @@ class HostSockets:
             self._all = receive_sockets(ours)
         self._unused = list(self._all)
 
-    def __enter__(self) -> "HostSockets":
+    def __enter__(self) -> HostSockets:
         return self
 
     def __exit__(self, *_: object) -> None:

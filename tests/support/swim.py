@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from moot.gossip.address import MAPPED_IPV4, Address
 from moot.gossip.config import LAN, SwimConfig
@@ -17,8 +17,6 @@ from moot.gossip.swim.effects import Timer
 from moot.gossip.swim.events import Ticket
 from moot.gossip.swim.members import NameIndex
 from moot.gossip.swim.state import Contacts
-
-E = TypeVar("E")
 
 QUIET = replace(LAN, extra_push_pulls_max=0)
 """Without the extra push/pulls that follow when many members join."""
@@ -130,13 +128,13 @@ class Driver:
         self.events.append(event)
         self.log.append(event)
 
-    def take(self, kind: type[E]) -> list[E]:
+    def take[E](self, kind: type[E]) -> list[E]:
         """Remove and return the events of one kind."""
         taken = [event for event in self.events if isinstance(event, kind)]
         self.events = [event for event in self.events if not isinstance(event, kind)]
         return taken
 
-    def sent(self, kind: type[E]) -> list[tuple[Address, E]]:
+    def sent[E](self, kind: type[E]) -> list[tuple[Address, E]]:
         """The messages of one kind in all packets so far, with their destinations."""
         return [(packet.to, m) for packet in self.packets for m in packet.messages if isinstance(m, kind)]
 

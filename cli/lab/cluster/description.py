@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass, fields
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import click
 from click.core import ParameterSource
@@ -32,7 +32,6 @@ from moot.lab.language.spec import (
 from moot.lab.language.spec_file import load_cluster
 from moot.lab.programs.description import config_warnings, local_spec, network_warnings
 
-Command = TypeVar("Command", bound=Callable[..., object])
 _WITH_A_FILE: Final = ("network", "no_join", "start")
 """The options that can be combined with a cluster file."""
 
@@ -54,7 +53,7 @@ def _one_path(_ctx: click.Context, _param: click.Parameter, paths: Sequence[Path
     return str(paths[0].absolute()) if paths else None
 
 
-def _together(*options: Callable[[Command], Command]) -> Callable[[Command], Command]:
+def _together[Command: Callable[..., object]](*options: Callable[[Command], Command]) -> Callable[[Command], Command]:
     def decorate(command: Command) -> Command:
         for option in reversed(options):
             command = option(command)
@@ -150,9 +149,8 @@ class Description:
             spec = load_cluster(read_text(members), str(members), local_spec)
         else:
             with usage_errors():
-                given = {key: value for key, value in asdict(self).items() if key not in _WITH_A_FILE} | {
-                    "size": members
-                }
+                given = {key: value for key, value in asdict(self).items() if key not in _WITH_A_FILE}
+                given["size"] = members
                 spec = local_spec(prefix=prefix, **{key: value for key, value in given.items() if value is not None})
                 spec.check_for_processes()
         if self.start and self.no_join:

@@ -120,10 +120,10 @@ def open_regular(path: Path) -> BinaryIO:
 
 
 def exists(path: Path) -> bool:
-    """Raises OSError if that cannot be known. Since Python 3.14, `Path.exists` returns False instead."""
+    """Raises OSError if that cannot be known. `Path.exists` would return False instead."""
     try:
         path.stat()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     return True
 

@@ -1,14 +1,10 @@
 """Keeps file operations off the event loop, because any of them can block for as long as a disk stalls."""
 
 from collections.abc import Callable
-from typing import TypeVar, TypeVarTuple
 
 import trio
 
 from moot.gossip.net.threads import thread_errors_as_os_errors
-
-T = TypeVar("T")
-Args = TypeVarTuple("Args")
 
 
 class DiskThread:
@@ -21,7 +17,7 @@ class DiskThread:
     def __init__(self) -> None:
         self._limiter = trio.CapacityLimiter(1)
 
-    async def run(self, work: Callable[[*Args], T], *args: *Args) -> T:
+    async def run[T, *Args](self, work: Callable[[*Args], T], *args: *Args) -> T:
         """Return the result of `work(*args)`. Raises its exception, or OSError if no thread can be started."""
         with thread_errors_as_os_errors():
             return await trio.to_thread.run_sync(work, *args, abandon_on_cancel=True, limiter=self._limiter)

@@ -46,7 +46,7 @@ class Delivery(Checker):
             repeats += _repeats(context.world, agent, sends, deliveries)
             expected = [sent for sent in sends if context.world.process_at(agent, sent.at)]
             expected_events.setdefault(agent, []).extend(
-                map(_ExpectedEvent, expected, self._matched(expected, deliveries))
+                map(_ExpectedEvent, expected, self._matched(expected, deliveries), strict=False)
             )
         evaluation = evaluate(context, [EventArrives(context, expected_events)], TimeLimit(self.within))
         evaluation.late += repeats

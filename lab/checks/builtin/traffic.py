@@ -81,7 +81,7 @@ class TrafficSettles(Checker):
             f"the idle rate is unknown. Wait more than {took(self.window)} before the first operation."
         )
 
-    def _judge_traffic(self, context: CheckContext, traffic: "_Traffic", disturbances: list[float]) -> Verdict:
+    def _judge_traffic(self, context: CheckContext, traffic: _Traffic, disturbances: list[float]) -> Verdict:
         """The limit is `factor` times the idle rate, and grows in proportion if the members have gained peers."""
         idle = traffic.rate(disturbances[0] - self.window, disturbances[0])
         if idle is None:

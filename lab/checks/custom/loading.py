@@ -13,7 +13,7 @@ from importlib.machinery import ModuleSpec, SourceFileLoader
 from importlib.util import module_from_spec
 from pathlib import Path
 from types import ModuleType
-from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeAlias, get_args, get_type_hints, overload
+from typing import Any, Concatenate, Final, TypeAlias, get_args, get_type_hints, overload
 
 import msgspec
 
@@ -28,12 +28,11 @@ from moot.lab.language.amounts import parse_seconds
 from moot.lab.language.errors import InvalidField
 from moot.lab.language.scenario import EXPECT_KEYS
 
-P = ParamSpec("P")
-Function: TypeAlias = Callable[Concatenate[Run, P], Verdict]
+type Function[**P] = Callable[Concatenate[Run, P], Verdict]
 _IMPORTING: Final = threading.Lock()
 
 
-class OwnChecker(Generic[P]):
+class OwnChecker[**P]:
     """A function with the decorator `checker`. Call it with a history or a `Run`, and with its parameters."""
 
     def __init__(self, function: Function[P], needs: Sequence[str] = ()) -> None:
@@ -92,10 +91,10 @@ Loaded: TypeAlias = Mapping[str, OwnChecker[...]]
 
 
 @overload
-def checker(function: Function[P], /) -> OwnChecker[P]: ...
+def checker[**P](function: Function[P], /) -> OwnChecker[P]: ...
 @overload
-def checker(*, needs: Sequence[str]) -> Callable[[Function[P]], OwnChecker[P]]: ...
-def checker(function: Function[P] | None = None, /, *, needs: Sequence[str] = ()) -> object:
+def checker[**P](*, needs: Sequence[str]) -> Callable[[Function[P]], OwnChecker[P]]: ...
+def checker[**P](function: Function[P] | None = None, /, *, needs: Sequence[str] = ()) -> object:
     """Make a function a checker. Its parameters after the first become keys of the scenario's `[[expect]]` table.
 
     ```python

@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import trio
 from msgspec.structs import replace
@@ -31,7 +31,6 @@ from moot.lab.processes.host import become_root, enter_host
 from moot.lab.processes.linux import Namespace
 from moot.lab.processes.mounts import may_show_new_sockets, working_directory
 
-T = TypeVar("T")
 _WAIT: Final = "import signal, sys; signal.signal(signal.SIGCHLD, signal.SIG_IGN); sys.stdin.read()"
 IDLE: Final = (sys.executable, "-I", "-S", "-c", _WAIT)
 """A process that only holds namespaces. It lets the kernel reap orphans, and exits when its input closes."""
@@ -134,11 +133,11 @@ class Hosts:
 
         return trio.socket.from_stdlib_socket(await self._call(open_on_host))
 
-    async def start_command(self, host: Host, command: Execute) -> "subprocess.Popen[bytes]":
+    async def start_command(self, host: Host, command: Execute) -> subprocess.Popen[bytes]:
         """All commands share a PID namespace, so that the kernel kills them when the supervisor exits."""
         program = command.command[0]
 
-        def start_on_host() -> "subprocess.Popen[bytes]":
+        def start_on_host() -> subprocess.Popen[bytes]:
             if self._init is None:
                 linux.unshare(Namespace.PID)
                 self._init = subprocess.Popen(IDLE, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
@@ -154,7 +153,7 @@ class Hosts:
 
         return await self._call(start_on_host)
 
-    async def _call(self, function: Callable[[], T]) -> T:
+    async def _call[T](self, function: Callable[[], T]) -> T:
         """Once the function has been called, its result is returned even if the task is cancelled."""
         await trio.lowlevel.checkpoint_if_cancelled()
         token = trio.lowlevel.current_trio_token()

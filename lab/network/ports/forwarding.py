@@ -74,7 +74,7 @@ class ForwardedPorts:
         reserved: ReservedPorts,
         connect: Callable[[int], Awaitable[trio.SocketStream]],
         owner: OwnerCheck,
-        others: Callable[[], Iterable["ForwardedPorts"]],
+        others: Callable[[], Iterable[ForwardedPorts]],
         scheduler: Scheduler,
     ) -> None:
         self.agent = agent

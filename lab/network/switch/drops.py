@@ -35,7 +35,7 @@ class Unreadable(Struct):
     needs_key: bool
 
     @classmethod
-    def of(cls, sender: str, error: WireError) -> "Unreadable":
+    def of(cls, sender: str, error: WireError) -> Unreadable:
         return cls(sender, needs_key=isinstance(error, CryptoError))
 
     def __str__(self) -> str:

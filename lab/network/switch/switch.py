@@ -263,7 +263,7 @@ class Switch:
             try:
                 header = self._headers.read(packet.data)
                 packets, size = packet.on_ethernet()
-            except (struct.error, IndexError):  # it is not from the kernel
+            except struct.error, IndexError:  # it is not from the kernel
                 continue
             source.sent.packets += packets
             if header.transport == "packet":

@@ -93,7 +93,7 @@ class FastClock:
         try:
             executable = (process / "exe").readlink()
             mapped_files = (process / "maps").read_text(errors="replace")
-        except (FileNotFoundError, ProcessLookupError):  # it has exited
+        except FileNotFoundError, ProcessLookupError:  # it has exited
             return None
         except OSError as error:
             return f"{error.filename} cannot be read; run a program that is not privileged"

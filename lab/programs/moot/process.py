@@ -126,7 +126,7 @@ async def _follow_api(agent: Agent, served: ServedList) -> None:
     await served.follow(agent.identity.gossip_name, partial(request_members, agent))
 
 
-async def _join(agent: Agent, peers: Sequence[str], reporter: "Reporter") -> None:
+async def _join(agent: Agent, peers: Sequence[str], reporter: Reporter) -> None:
     """Retry until the first successful join. After that, the agent joins only when it is asked to."""
     await agent.wait_until_listening()
     await reporter.send_records()  # so that the supervisor has the agent's first view when `start` returns
@@ -139,7 +139,7 @@ async def _join(agent: Agent, peers: Sequence[str], reporter: "Reporter") -> Non
 
 
 async def _start_from_list(
-    agent: Agent, injector: FaultInjector, reporter: "Reporter", task_status: trio.TaskStatus[None]
+    agent: Agent, injector: FaultInjector, reporter: Reporter, task_status: trio.TaskStatus[None]
 ) -> None:
     """Hold the member until all have the list. Otherwise it would probe, or tell, others that are still starting."""
     with injector.hold():

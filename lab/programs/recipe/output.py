@@ -183,7 +183,7 @@ def _status(how: MemberList, word: str) -> ListedStatus:
 def _decode(output: bytes, remedy: str) -> object:
     try:
         return decode_json(output)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         raise Mismatch(f"the output is not JSON; {remedy}") from None
 
 

@@ -7,18 +7,17 @@ that finds this unfinished result crashes the process, even if it decodes anothe
 import os
 import threading
 from collections.abc import Callable
-from typing import Any, Final, TypeVar, overload
+from typing import Any, Final, overload
 
 import msgspec
 
-T = TypeVar("T")
 _LOCK: Final = threading.RLock()  # a hook or a `__post_init__` may decode too
 os.register_at_fork(before=_LOCK.acquire, after_in_parent=_LOCK.release, after_in_child=_LOCK.release)
 _Hook = Callable[[type, Any], Any]
 
 
 @overload
-def convert(value: object, kind: type[T], *, strict: bool = True, dec_hook: _Hook | None = None) -> T: ...
+def convert[T](value: object, kind: type[T], *, strict: bool = True, dec_hook: _Hook | None = None) -> T: ...
 @overload
 def convert(value: object, kind: object, *, strict: bool = True, dec_hook: _Hook | None = None) -> Any: ...  # noqa: ANN401  # a union
 def convert(value: object, kind: object, *, strict: bool = True, dec_hook: _Hook | None = None) -> Any:
@@ -31,7 +30,7 @@ def convert(value: object, kind: object, *, strict: bool = True, dec_hook: _Hook
 
 
 @overload
-def decode_json(data: bytes | str, kind: type[T]) -> T: ...
+def decode_json[T](data: bytes | str, kind: type[T]) -> T: ...
 @overload
 def decode_json(data: bytes | str, kind: object = Any) -> Any: ...  # noqa: ANN401  # a union, or any document
 def decode_json(data: bytes | str, kind: object = Any) -> Any:
@@ -46,7 +45,7 @@ def json_decoder(kind: object) -> msgspec.json.Decoder[Any]:
         return msgspec.json.Decoder(kind)
 
 
-def msgpack_decoder(kind: type[T]) -> msgspec.msgpack.Decoder[T]:
+def msgpack_decoder[T](kind: type[T]) -> msgspec.msgpack.Decoder[T]:
     """A decoder that has finished its analysis, so that it needs no lock."""
     with _LOCK:
         return msgspec.msgpack.Decoder(kind)

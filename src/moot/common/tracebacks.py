@@ -1,6 +1,6 @@
 """Keeps the error that ends a connection from holding the connection's buffers.
 
-Since Python 3.12, an error becomes part of a reference cycle when a function with `@contextmanager` replaces it with
+An error becomes part of a reference cycle when a function with `@contextmanager` replaces it with
 another one. trio does that for every timeout and every broken connection. The cycle includes the variables of all
 calls that were in progress, and only the garbage collector would free them.
 """

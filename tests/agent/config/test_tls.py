@@ -215,9 +215,9 @@ async def test_only_agents_with_a_certificate_of_the_same_authority_reach_each_o
     async with serving_rpc(HOST) as server:
         server.rpc.tls = authority.contexts(authority.issue("server")).rpc_server
         await ping(server, authority.contexts(authority.issue("member")))
-        for tls in (None, expired, foreign):
+        for contexts in (None, expired, foreign):
             with pytest.raises(NoResponse):
-                await ping(server, tls)
+                await ping(server, contexts)
         server.rpc.tls_optional = True
         await ping(server, None)
 

@@ -42,7 +42,7 @@ class State(NamedTuple):
     in_flight: Packets
     facts: Facts
     operations_left: int
-    previous: "State | None" = None
+    previous: State | None = None
     step: Step = ()
 
 

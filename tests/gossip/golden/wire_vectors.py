@@ -115,5 +115,5 @@ def _same(expected: Any, found: object) -> bool:  # noqa: ANN401 - JSON of any s
         return found == (expected.encode() if isinstance(expected, str) else bytes(expected or b""))
     if isinstance(found, list | tuple):
         recorded = expected or []
-        return len(recorded) == len(found) and all(map(_same, recorded, found))
+        return len(recorded) == len(found) and all(map(_same, recorded, found, strict=False))
     return bool(expected == found)

@@ -136,7 +136,7 @@ def parameters(arguments: ast.arguments) -> Iterator[str]:
             yield "/"
     if arguments.vararg or arguments.kwonlyargs:
         yield f"*{ast.unparse(arguments.vararg) if arguments.vararg else ''}"
-    yield from map(describe, arguments.kwonlyargs, arguments.kw_defaults)
+    yield from map(describe, arguments.kwonlyargs, arguments.kw_defaults, strict=False)
     if arguments.kwarg:
         yield f"**{ast.unparse(arguments.kwarg)}"
 

@@ -4,7 +4,6 @@ import math
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 import pytest
 from hypothesis import given
@@ -24,10 +23,8 @@ from moot.gossip.wire.packet import CRC_SIZE, PacketCodec
 from tests.support.swim import BroadcastFinished, SwimDriver, alive, member
 from tests.support.vectors import load
 
-T = TypeVar("T")
 
-
-def append_to(ended: list[T], message: T) -> Callable[[float], None]:
+def append_to[T](ended: list[T], message: T) -> Callable[[float], None]:
     return lambda _: ended.append(message)
 
 

@@ -30,7 +30,7 @@ class Member:
         self.address = self.transport.address
         self.received: list[bytes] = []
 
-    def send(self, data: bytes, to: "Member") -> None:
+    def send(self, data: bytes, to: Member) -> None:
         self.transport.send_packet(data, to.address)
 
     def handle(self, data: bytes, source: Address) -> None:
@@ -44,7 +44,7 @@ class Member:
         except trio.BrokenResourceError:
             self.counters.streams_broken += 1
 
-    async def exchange(self, to: "Member") -> float:
+    async def exchange(self, to: Member) -> float:
         """Connect and wait for an echo. Returns the seconds that it took."""
         began = trio.current_time()
         with trio.fail_after(PATIENCE):

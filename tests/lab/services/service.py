@@ -9,16 +9,15 @@ import socket
 import time
 from abc import ABC, abstractmethod
 from contextlib import suppress
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 Message: TypeAlias = dict[str, Any]
-Bug = TypeVar("Bug", bound=enum.Enum)
 
 PORT = 7000
 HTTP_PORT = 8000
 
 
-def planted(bugs: type[Bug]) -> Bug | None:
+def planted[Bug: enum.Enum](bugs: type[Bug]) -> Bug | None:
     name = os.environ.get("PLANTED_BUG")
     return bugs(name) if name else None
 

@@ -50,7 +50,7 @@ class Entry(NamedTuple):
     def is_live(self) -> bool:
         return self.state in ("alive", "suspect")
 
-    def overrides(self, old: "Entry") -> bool:
+    def overrides(self, old: Entry) -> bool:
         if BUG is Bug.STALE_ALIVE_WINS and self.state == "alive" != old.state:
             return self.incarnation >= old.incarnation
         return (self.incarnation, STATES.index(self.state)) > (old.incarnation, STATES.index(old.state))

@@ -29,7 +29,7 @@ from tests.support.simulated import do, scenario_of, wait
 class Disturbed(SimulatedSession):
     """A session that calls `disturb` once, at the time `at`."""
 
-    def __init__(self, scenario: Scenario, at: float, disturb: Callable[["Disturbed"], None]) -> None:
+    def __init__(self, scenario: Scenario, at: float, disturb: Callable[[Disturbed], None]) -> None:
         super().__init__(scenario.cluster, 1)
         self._at = at
         self._disturb = disturb

@@ -192,7 +192,7 @@ class Generated(NamedTuple):
     waits: bool = False
 
     @classmethod
-    def of(cls, seed: int) -> "Generated":
+    def of(cls, seed: int) -> Generated:
         rng = Random(seed)
         faults = [(fault, float(rng.randint(2, 8))) for fault in rng.sample(FAULTS, rng.randint(1, 2))]
         recipe = rng.choice([[], [], [], [MUST_FAIL], [TOO_STRICT], [MUST_FAIL, TOO_STRICT]])

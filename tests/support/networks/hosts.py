@@ -63,7 +63,7 @@ class Rule:
 class AppliedRules:
     """Rules that `Host.apply` has put into an nftables table."""
 
-    host: "Host"
+    host: Host
     table: str
 
     def packets(self) -> int:
@@ -122,7 +122,7 @@ class Host:
     Without root, the first host of a network creates a user namespace, and the others share it through `sibling`.
     """
 
-    def __init__(self, name: str, sibling: "Host | None" = None) -> None:
+    def __init__(self, name: str, sibling: Host | None = None) -> None:
         self.name = name
         self.ip = self.ip6 = ""
         """The addresses that `Network` has given to the host, if any."""
