@@ -53,13 +53,14 @@ class QueuedOutput(io.TextIOBase):
     def write(self, text: str) -> int:
         data = self._encode(text)
         with self._changed:
+            if not self._queue:  # otherwise the thread is not waiting
+                self._changed.notify_all()
             if len(self._queue) + len(data) > QUEUE_MAX:
                 self.dropped += data.count(b"\n")
             else:
                 self._queue += data
             if self._thread is None:  # most agents never write to standard error
                 self._start_thread()
-            self._changed.notify_all()
         return len(text)
 
     def _start_thread(self) -> None:

@@ -3,6 +3,7 @@
 import json
 from base64 import b64encode
 from datetime import UTC, datetime
+from functools import lru_cache
 from typing import Final
 
 import msgspec
@@ -25,7 +26,13 @@ def encode(content: object, *, pretty: bool = False) -> bytes:
 
 def timestamp(at: float) -> str:
     """Unix time as RFC 3339 in UTC, with milliseconds."""
-    return datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    seconds, microseconds = divmod(round(at * 1e6), 1_000_000)
+    return f"{_date_and_time(seconds)}.{microseconds // 1000:03}Z"
+
+
+@lru_cache(maxsize=1)  # a burst of events has hundreds in one second
+def _date_and_time(seconds: int) -> str:
+    return datetime.fromtimestamp(seconds, UTC).isoformat().removesuffix("+00:00")
 
 
 def unix_time(text: str) -> float:

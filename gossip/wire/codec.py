@@ -4,6 +4,7 @@ A message is a type byte and a msgpack structure. A user message is a type byte 
 `packet` and `stream` add the outer layers.
 """
 
+from functools import lru_cache
 from typing import Final
 
 from msgspec.structs import astuple
@@ -27,7 +28,7 @@ from moot.gossip.messages.swim import (
     User,
 )
 from moot.gossip.wire.layout import Layout, address, node_name
-from moot.gossip.wire.limits import ERROR_TEXT_MAX, VERSIONS_MAX
+from moot.gossip.wire.limits import ENCODED_MAX, ERROR_TEXT_MAX, VERSIONS_MAX
 from moot.gossip.wire.pack import ContainerLimit, Fields, flag, octets, pack, text, u8, u32, unpack_first
 from moot.gossip.wire.serf_codec import decode_serf, encode_serf
 
@@ -109,6 +110,10 @@ def encode(message: Message) -> bytes:
         return USER.to_bytes() + (message.raw or _encode_payload(message.body))
     if isinstance(message, PushPull):
         return _encode_push_pull(message)
+    return _encode_gossip(message) if isinstance(message, (Alive, Suspect, Dead)) else _encode_fields(message)
+
+
+def _encode_fields(message: Alive | Suspect | Dead | Ping | IndirectPing | Ack | Nack | ErrorReply) -> bytes:
     if isinstance(message, Alive):
         kind = ALIVE
         member = message.member
@@ -119,6 +124,10 @@ def encode(message: Message) -> bytes:
     if kind in (PING, INDIRECT_PING):  # memberlist omits the sender's fields if they are empty
         fields = {key: value for key, value in fields.items() if value or not key.startswith(b"Source")}
     return kind.to_bytes() + pack(fields)
+
+
+_encode_gossip: Final = lru_cache(maxsize=ENCODED_MAX)(_encode_fields)
+"""A member sends each such message about ten times, in as many packets."""
 
 
 def size_of(message: Message) -> int:

@@ -66,3 +66,5 @@ KEYS_MAX: Final = 256
 TRIED_BYTES_MAX: Final = 4 * STREAM_MAX
 """Maximum number of bytes to decrypt while searching for a message's key. This allows four keys for the largest
 push/pull, and all keys for messages under 320 KiB. memberlist has no limit and can be stalled for seconds."""
+ENCODED_MAX: Final = 256
+"""How many alive, suspect and dead messages are kept in their encoded form."""
