@@ -16,18 +16,29 @@ from moot.lab.cluster.folder_lifecycle import create_state_folder
 from moot.lab.cluster.lines import encode_line
 from moot.lab.cluster.saved import SavedRun, load_cluster
 from moot.lab.page.bundle import verdicts_in
+from moot.lab.report.own_files import is_edited
 from moot.lab.runs import library
 from moot.lab.runs.scenario_file import dump
 from tests.cli.commands import moot
 
-STORED = Path(__file__).parent / "fixtures" / "stored" / "0.11.4"
-FINDING = "running-as-leaving-after-missed-force-leave"
+STORED = Path(__file__).parent / "fixtures" / "stored"
+RELEASES = ["0.11.4", "0.12.0"]
+"""0.12.0 added the number of a cluster folder's format, and the seal on a report's scenario."""
+FINDING = "0.11.4/finding/running-as-leaving-after-missed-force-leave"
+REPORT = "report/slow-detection-simulator-1"
+SLOW = "as alive for 4.588s after it crashed (limit: 1s)"
+
+
+@pytest.fixture(params=RELEASES)
+def release(request):
+    """The folder with the files of one release."""
+    return STORED / request.param
 
 
 @pytest.fixture
-def kept(own_state_folder):
+def kept(release, own_state_folder):
     """A stopped cluster of four members, of which the third was killed."""
-    return Path(shutil.copytree(STORED / "kept", create_state_folder() / "kept"))
+    return Path(shutil.copytree(release / "kept", create_state_folder() / "kept"))
 
 
 def contents(folder):
@@ -41,9 +52,9 @@ def change(file, **fields):
 @pytest.mark.parametrize(
     ("history", "outcome", "reason"),
     [
-        ("saved.jsonl", "passed", "checks passed"),
-        ("report/slow-detection-simulator-1.jsonl", "failed", "as alive for 4.588s after it crashed (limit: 1s)"),
-        (f"finding/{FINDING}-real-7.jsonl", "failed", "moot-1 listed moot-2 as leaving for at least 154.344s"),
+        *[(f"{name}/saved.jsonl", "passed", "checks passed") for name in RELEASES],
+        *[(f"{name}/{REPORT}.jsonl", "failed", SLOW) for name in RELEASES],
+        (f"{FINDING}-real-7.jsonl", "failed", "moot-1 listed moot-2 as leaving for at least 154.344s"),
     ],
 )
 def test_a_history_keeps_its_records_and_its_verdict(history, outcome, reason):
@@ -57,14 +68,16 @@ def test_a_history_keeps_its_records_and_its_verdict(history, outcome, reason):
     assert reason in run["reason"]
 
 
-@pytest.mark.parametrize("name", ["saved.toml", "report/slow-detection-simulator-1.toml", f"finding/{FINDING}.toml"])
+@pytest.mark.parametrize(
+    "name", [*(f"{name}/{stem}.toml" for name in RELEASES for stem in ("saved", REPORT)), f"{FINDING}.toml"]
+)
 def test_a_scenario_keeps_all_its_keys(name):
     file = STORED / name
     assert tomllib.loads(dump(library.scenario(str(file)), file.parent)) == tomllib.loads(file.read_text())
 
 
-def test_a_report_shows_its_checks_and_can_be_written_again(tmp_path):
-    report = Path(shutil.copytree(STORED / "report", tmp_path / "report"))
+def test_a_report_shows_its_checks_and_can_be_written_again(release, tmp_path):
+    report = Path(shutil.copytree(release / "report", tmp_path / "report"))
     (history,) = report.glob("*.jsonl")
     assert "detection" in json.dumps(verdicts_in(history.with_suffix(".html"), history.read_text().split("\n")[0]))
     again = moot("lab", "run", str(history.with_suffix(".toml")), "--sim", "--report", str(report))
@@ -72,8 +85,12 @@ def test_a_report_shows_its_checks_and_can_be_written_again(tmp_path):
     assert "as alive for 4.588s" in (report / "junit.xml").read_text()
 
 
+def test_a_sealed_scenario_counts_as_unedited():
+    assert not is_edited(STORED / "0.12.0" / f"{REPORT}.toml")
+
+
 def test_an_agents_data_directory_keeps_its_id_keys_and_members():
-    folder = STORED / "agent" / "moot"
+    folder = STORED / "0.11.4" / "agent" / "moot"
     assert node_id(folder) == (folder / "node-id").read_text().strip()
     keys = [b64encode(key).decode() for key in load_keys(folder / "local.keyring")]
     assert keys == json.loads((folder / "local.keyring").read_text())
@@ -89,7 +106,7 @@ def test_a_stopped_cluster_keeps_all_its_fields(kept):
 
 @pytest.mark.slow
 @pytest.mark.live
-def test_a_stopped_cluster_starts(kept):
+def test_a_stopped_cluster_starts(release, kept):
     change(kept / "stopped.json", working_directory=str(kept))
     for file in [*kept.glob("*.json"), *kept.glob("*.snapshot")]:  # other tests take the first addresses
         file.write_text(file.read_text().replace("127.77.0.", "127.78.240."))
@@ -98,7 +115,7 @@ def test_a_stopped_cluster_starts(kept):
         assert started.returncode == 0, started.stderr
         assert [agent.is_running for agent in find("kept").status().agents] == [True, True, False, True]
         id_file = Path("agents/kept-4/moot/node-id")
-        assert (kept / id_file).read_text() == (STORED / "kept" / id_file).read_text()
+        assert (kept / id_file).read_text() == (release / "kept" / id_file).read_text()
     finally:
         moot("cluster", "down", "--name", "kept")
 
