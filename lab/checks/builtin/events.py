@@ -29,9 +29,8 @@ from moot.lab.world.world import World
 class Delivery(Checker):
     """Every member that keeps running receives each user event exactly once, in at most `within` seconds.
 
-    Events trigger handler scripts, so a lost or repeated event means a lost or repeated action. If moot-1 sends
-    `deploy` at 10 s, each member of its pool must receive it by 40 s. The time of a member that is cut off starts
-    when the event can reach it.
+    Events trigger handler scripts, so a lost or repeated event means a lost or repeated action. Only the sender's
+    pool is judged. The time of a member that is cut off starts when the event can reach it.
     """
 
     within: Seconds = 30.0

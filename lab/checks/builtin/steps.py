@@ -23,9 +23,8 @@ from moot.lab.world.processes import Span
 class OperationsSucceed(Checker):
     """Operations succeed, each in at most `within` seconds. `max_failures` of them may fail.
 
-    For example, the check fails if `join 1 2` returns an error. If you expect that error, give the step
-    `allow_failure`, and set `ignore_allowed_failures` here. That also excuses a request during which the member
-    exited. `within` still applies to both.
+    If you expect an error, give the step `allow_failure`, and set `ignore_allowed_failures` here. That also excuses a
+    request during which the member exited. `within` still applies to both.
     """
 
     max_failures: Count = 0

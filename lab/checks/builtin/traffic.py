@@ -38,9 +38,8 @@ IDLE_MIN: Final = 1.0
 class TrafficSettles(Checker):
     """At most `within` seconds after a disturbance, traffic is back below `factor` times the idle rate.
 
-    This finds messages that circulate without end. If an idle member sends 4 messages per second and moot-3 is killed
-    at 20 s, the average member may send at most 12 per second between 45 s and 55 s. If your program needs longer to
-    calm down, raise `within`. If it rightly stays busier, raise `factor`.
+    If an idle member sends 4 messages per second and moot-3 is killed at 20 s, the average member may send at most 12
+    per second between 45 s and 55 s.
 
     The idle rate is measured in the `window` before the first operation, and is unknown if no member has a peer. The
     limit grows with the average number of running peers. Traffic is not judged while a running member is paused or

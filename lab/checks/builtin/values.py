@@ -31,8 +31,7 @@ from moot.lab.world.world import World
 class SameValue(Checker):
     """At most `within` seconds after a disturbance, a connected majority reports the same value, and keeps doing so.
 
-    If the leader moot-1 is killed at 10 s, the others must agree on a new leader by 70 s. If your elections take
-    longer, raise `within`.
+    With the defaults, this finds members that disagree on their leader.
 
     `name` is a key of the recipe's `[values]`. Agreement is not enough: the value must not be empty, and must match
     `equals` if you set that. If it names a member, that member must be running and within reach.
