@@ -124,7 +124,7 @@ class Streams:
         i/o timeout`.
         """
 
-        wire = self._wire if label is None else replace(self._wire, label=label)
+        wire = self._with_label(label)
         data = self._frame(first, wire, dialer=True)
         self._counters.streams_out += 1
         step = "dial"
@@ -274,10 +274,13 @@ class Streams:
             self._counters.streams_refused += 1
 
     async def _send(self, stream: ByteStream, served: _Incoming, message: StreamMessage, label: bytes) -> None:
-        data = self._frame(message, replace(self._wire, label=label), dialer=False)
+        data = self._frame(message, self._with_label(label), dialer=False)
         self._set_size(served, len(data))
         with trio.fail_after(self._timeout):
             await stream.send_all(data)
+
+    def _with_label(self, label: bytes | None) -> WireConfig:
+        return self._wire if label in (None, self._wire.label) else replace(self._wire, label=label or b"")
 
     def _frame(self, message: StreamMessage, wire: WireConfig, *, dialer: bool) -> bytes:
         """Encode a message, with compression, encryption and label.

@@ -16,6 +16,7 @@ the contents of a packet, and `Cursor` to split larger input into small objects.
 """
 
 from collections.abc import Callable, Generator, Mapping, Sequence
+from functools import cached_property
 from typing import Any, Final, TypeAlias
 
 import msgpack
@@ -312,9 +313,14 @@ class Cursor:
         self._restart_scanner()
 
     def _restart_scanner(self) -> None:
-        self._scanner = msgpack.Unpacker(read_size=READ_SIZE)
+        vars(self).pop("_scanner", None)
         self._fed = 0  # number of bytes passed to the scanner
         self._start = 0  # offset of the first unread byte in the scanner's input
+
+    @cached_property
+    def _scanner(self) -> msgpack.Unpacker:
+        """It is expensive to create, and most restarts are followed by another before anything is scanned."""
+        return msgpack.Unpacker(read_size=READ_SIZE)
 
     @property
     def memory_used(self) -> int:

@@ -27,7 +27,15 @@ from moot.gossip.wire.pack import (
 GOSSIP_TYPES: Final = frozenset({codec.SUSPECT, codec.ALIVE, codec.DEAD, codec.USER})
 CRC_SIZE: Final = 5
 
-gossip_cache = DecodeCache(decode, limits.GOSSIP_CACHE_MAX)
+
+def _decode_part(data: bytes, limit: ContainerLimit | None = None) -> PacketMessage:
+    message = decode(data, limit)
+    if isinstance(message, ErrorReply):
+        raise WireError("unsupported", "an error reply in a packet")
+    return message
+
+
+gossip_cache = DecodeCache(_decode_part, limits.GOSSIP_CACHE_MAX)
 
 
 def label_header(label: bytes) -> bytes:
@@ -88,11 +96,9 @@ class DecodedPacket:
                 if self._requests > limits.REQUESTS_MAX:
                     raise LimitExceeded("requests", f"more than {limits.REQUESTS_MAX} pings in a packet")
             if kind in GOSSIP_TYPES and len(data) <= limits.CACHED_MESSAGE_MAX:
-                message = gossip_cache.get(data) or gossip_cache.keep(data, decode(data, self._containers))
+                message = gossip_cache.get(data) or gossip_cache.keep(data, _decode_part(data, self._containers))
             else:
-                message = decode(data, self._containers)
-            if isinstance(message, ErrorReply):
-                raise WireError("unsupported", "an error reply in a packet")
+                message = _decode_part(data, self._containers)
             if is_request and isinstance(message, (Ping, IndirectPing)) and len(data) < _response_size(message):
                 raise WireError("short", "a ping that is shorter than its response")
             self.messages.append(message)
@@ -128,8 +134,12 @@ class DecodedPacket:
             self._parts += 1
             if self._containers is not None:
                 self._containers.count_max += limits.CONTAINERS_PER_PART
+            part = data[offset : offset + size]
             try:
-                self._add(data[offset : offset + size], depth)
+                if (known := gossip_cache.get(part)) is not None:  # in a busy pool, most parts are repeats
+                    self.messages.append(known)
+                else:
+                    self._add(part, depth)
             except WireError as error:
                 self.errors.append(error.without_traceback())
             offset += size
