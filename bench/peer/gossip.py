@@ -12,6 +12,8 @@ from bench.peer.pool import FAILED, SUSPECTED, MeasuredPool, Plan, pool_programs
 from bench.peer.table import Row
 
 JOIN_TIMEOUT = 15.0
+MIXED_JOIN_TIMEOUT = 70.0
+"""A push/pull can take 60 s to repair a join that gossip has missed, also in a pool of Serf alone."""
 EVENT_TIMEOUT = 10.0
 LEAVE_TIMEOUT = 20.0
 DETECTION_TIMEOUT = 60.0
@@ -30,12 +32,14 @@ def join(plan: Plan) -> Iterator[Row]:
             yield Row(f"all agree, {profile}, {size}, s", _join_times(plan, pool_programs(size), profile))
 
 
-def _join_times(plan: Plan, pools: Sequence[Sequence[str]], profile: str) -> list[list[float]]:
+def _join_times(
+    plan: Plan, pools: Sequence[Sequence[str]], profile: str, timeout: float = JOIN_TIMEOUT
+) -> list[list[float]]:
     def measure(programs: Sequence[str]) -> float:
         with MeasuredPool(plan.poller, programs, profile) as pool:
             began = time.monotonic()
             pool.request_joins(pool.agents[1:])
-            return pool.time_to_agree(began, JOIN_TIMEOUT)
+            return pool.time_to_agree(began, timeout)
 
     return [[measure(programs) for programs in pools] for _ in range(plan.repeats)]
 
@@ -167,7 +171,7 @@ def _leave_time(pool: MeasuredPool) -> float:
 def mixed(plan: Plan) -> Iterator[Row]:
     """Compare a mixed pool of moot and serf agents with a pool of only serf agents."""
     size = plan.size or 30
-    times = _join_times(plan, pool_programs(size, mixed=True), "lan")
+    times = _join_times(plan, pool_programs(size, mixed=True), "lan", MIXED_JOIN_TIMEOUT)
     yield Row(f"all agree after joining, {size}, s", times)
     with plan.pools(size + plan.repeats, mixed=True) as pools:
         yield Row(f"an event reaches all, {size}, s", _event_times(plan, pools))

@@ -6,6 +6,7 @@ Requests to an agent that is stopped or dead do not block requests to other agen
 
 import selectors
 import socket
+import sys
 import time
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -31,6 +32,7 @@ class PendingCall:
 class PolledConnection:
     def __init__(self, selector: selectors.BaseSelector, host: str, port: int) -> None:
         self._selector = selector
+        self._host = host
         self._calls: dict[int, PendingCall] = {}
         self._awaiting_body: PendingCall | None = None
         self._unpacker = msgpack.Unpacker(raw=True, strict_map_key=False)
@@ -77,8 +79,10 @@ class PolledConnection:
                 call.body, call.answered = value, now
             return
         call = self._calls[value[b"Seq"]]
-        if value[b"Error"] and call.command != "join":  # a failed join is measured as a timeout
-            raise OSError(f"{call.command}: {value[b'Error'].decode()}")
+        if error := value[b"Error"].decode():
+            if call.command != "join":
+                raise OSError(f"{call.command}: {error}")
+            print(f"a join of {self._host} failed: {error}", file=sys.stderr)  # the measurement goes on
         if call.command in WITH_BODY or (call.command in STREAMS and call.answered is not None):
             self._awaiting_body = call
         else:
