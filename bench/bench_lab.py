@@ -1,10 +1,9 @@
-"""Compare the CPU time and memory of the lab's commands with those of another version, and print a table in Markdown.
+"""Compare the CPU time and memory of the lab's commands with the cost of the protocol, and print a table in Markdown.
 
-BASELINE is that version's `moot` executable. Both simulate a partition, and judge the baseline's history of it. The
-two take turns, and the least time of each counts. The benchmark exits if their verdicts or digests differ.
+The lab simulates a partition, and judges its history. The protocol alone goes through the same partition for as many
+virtual seconds, in a simulator that nothing observes. The commands take turns, and the least time of each counts.
 """
 
-import json
 import os
 import subprocess
 import sys
@@ -15,59 +14,71 @@ from typing import Final, NamedTuple
 import click
 
 from bench.sections import Table, repeats_option, write_option
+from moot.gossip.sim import VirtualPool
+from moot.lab.language.spec import ClusterSpec
+from moot.lab.programs.moot.settings import protocol_of
 
-HEADER: Final = (
-    "| command | members | CPU, s | baseline | ratio | memory, MB | baseline |\n"
-    "| --- | ---: | ---: | ---: | ---: | ---: | ---: |"
-)
+HEADER: Final = "| | members | CPU, s | ratio | memory, MB |\n| --- | ---: | ---: | ---: | ---: |"
+ROOT: Final = Path(__file__).parents[1]
+SPLIT_AT, HEAL_AT, END_AT = 5, 65, 125
+"""Virtual seconds. Each half fails all members of the other one in time, and the pool then merges again."""
 SCENARIO: Final = """
 name = "split"
-cluster.size = {size}
-step = [{{at = "5s", do = "partition 1-{half}"}}, {{until = "pools 2"}}, {{do = "heal"}}, {{until = "agreed"}}]
+settle = "{settle}s"
+cluster = {{size = {size}, profile = "lan"}}
+step = [{{at = "{split}s", do = "partition 1-{half}"}}, {{at = "{heal}s", do = "heal"}}]
 """
-HISTORY: Final = "baseline/split-simulator-1.jsonl"
+HISTORY: Final = "report/split-simulator-1.jsonl"
 COMMANDS: Final = {
-    "lab run --sim --report": "lab run split.toml --sim --report {report}",
-    "lab judge": f"lab judge {HISTORY}",
-    "lab judge --report": f"lab judge {HISTORY} --report {{report}}-again",
+    "`lab run --sim --report`": "lab run split.toml --sim --report report",
+    "`lab judge`": f"lab judge {HISTORY}",
+    "`lab judge --report`": f"lab judge {HISTORY} --report again",
 }
 
 
 class Usage(NamedTuple):
     seconds: float
     megabytes: float
-    verdict: tuple[str, str]
 
 
-def measure(moot: list[str], arguments: str, folder: str) -> Usage:
-    command = [*moot, *arguments.split(), "--json"]
-    with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
-        assert process.stdout is not None
-        (run,) = json.load(process.stdout)["runs"]
-        _, _, used = os.wait4(process.pid, 0)
-    return Usage(used.ru_utime + used.ru_stime, used.ru_maxrss / 1000, (run["outcome"], run["digest"]))
+def run_protocol(size: int) -> None:
+    """Play the scenario's partition without the lab."""
+    swim, serf = protocol_of(ClusterSpec(size=size, profile="lan"))
+    pool = VirtualPool(size, seed=1, swim=swim, serf=serf)
+    pool.boot_converged()
+    pool.run_for(SPLIT_AT)
+    pool.faults.partition(pool.names[: size // 2])
+    pool.run_for(HEAL_AT - SPLIT_AT)
+    pool.faults.heal()
+    pool.run_for(END_AT - HEAL_AT)
+    assert pool.converged()
+
+
+def measure(arguments: list[str], folder: str) -> Usage:
+    """Run Python with these arguments. Exits if it fails."""
+    environment = {**os.environ, "PYTHONPATH": str(ROOT)}
+    process = subprocess.Popen([sys.executable, *arguments], cwd=folder, env=environment, stdout=subprocess.DEVNULL)
+    _, process.returncode, used = os.wait4(process.pid, 0)
+    if process.returncode:
+        raise SystemExit(f"failed: python {' '.join(arguments)}")
+    return Usage(used.ru_utime + used.ru_stime, used.ru_maxrss / 1000)
 
 
 @click.command(help=__doc__)
-@click.argument("baseline")
 @click.option("--size", type=click.IntRange(2), default=200, show_default=True, help="The number of members.")
 @repeats_option
 @write_option
-def main(baseline: str, size: int, repeats: int, write: bool) -> None:
+def main(size: int, repeats: int, write: bool) -> None:
     table = Table("lab", HEADER)
-    versions = {"baseline": [baseline], "current": [sys.executable, "-m", "moot"]}
+    commands = {"the protocol alone": ["-c", f"from bench.bench_lab import run_protocol; run_protocol({size})"]}
+    commands |= {title: ["-m", "moot", *arguments.split()] for title, arguments in COMMANDS.items()}
+    scenario = SCENARIO.format(size=size, half=size // 2, split=SPLIT_AT, heal=HEAL_AT, settle=END_AT - HEAL_AT)
     with tempfile.TemporaryDirectory() as folder:
-        Path(folder, "split.toml").write_text(SCENARIO.format(size=size, half=size // 2))
-        for title, arguments in COMMANDS.items():
-            rounds = [
-                [measure(moot, arguments.format(report=name), folder) for name, moot in versions.items()]
-                for _ in range(repeats)
-            ]
-            old, new = map(min, zip(*rounds, strict=True))
-            if old.verdict != new.verdict:
-                raise SystemExit(f"{title}: {new.verdict}, but the baseline has {old.verdict}")
-            times = (f"{number:.2f}" for number in (new.seconds, old.seconds, new.seconds / old.seconds))
-            table.add(f"`{title}`", size, *times, f"{new.megabytes:.0f}", f"{old.megabytes:.0f}")
+        Path(folder, "split.toml").write_text(scenario)
+        rounds = [[measure(arguments, folder) for arguments in commands.values()] for _ in range(repeats)]
+    least = [min(runs) for runs in zip(*rounds, strict=True)]
+    for title, (seconds, megabytes) in zip(commands, least, strict=True):
+        table.add(title, size, f"{seconds:.2f}", f"{seconds / least[0].seconds:.2f}", f"{megabytes:.0f}")
     if write:
         table.save()
 
