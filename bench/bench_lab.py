@@ -15,7 +15,7 @@ import click
 
 from bench.sections import Table, repeats_option, write_option
 from moot.gossip.sim import VirtualPool
-from moot.lab.language.spec import ClusterSpec
+from moot.lab.language.spec import build_spec
 from moot.lab.programs.moot.settings import protocol_of
 
 HEADER: Final = "| | members | CPU, s | ratio | memory, MB |\n| --- | ---: | ---: | ---: | ---: |"
@@ -43,7 +43,7 @@ class Usage(NamedTuple):
 
 def run_protocol(size: int) -> None:
     """Play the scenario's partition without the lab."""
-    swim, serf = protocol_of(ClusterSpec(size=size, profile="lan"))
+    swim, serf = protocol_of(build_spec(size=size, profile="lan"))
     pool = VirtualPool(size, seed=1, swim=swim, serf=serf)
     pool.boot_converged()
     pool.run_for(SPLIT_AT)
