@@ -4,6 +4,8 @@
 If a test fails, pytest shows the operations and final views of its clusters, and the path of a report on each.
 """
 
+from __future__ import annotations  # pytest up to 8.4.0 evaluates them
+
 import inspect
 import shlex
 import shutil

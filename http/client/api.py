@@ -5,6 +5,8 @@ importing either takes longer than a whole request. For the same reason, the met
 and msgspec import them when they are called: `moot members` needs neither.
 """
 
+from __future__ import annotations
+
 import json
 import os
 import re

@@ -1,5 +1,7 @@
 """Lets the pytest plugin follow the clusters that tests start, with or without a fixture."""
 
+from __future__ import annotations
+
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:  # every run of pytest loads this module, so it must stay light
