@@ -9,7 +9,7 @@ from tests.cli.commands import moot
 from tests.test_stored import STORED
 
 SCENARIO = '# Zürich\nname = "s"\ncluster.size = 2\n'
-HISTORY = (STORED / "saved.jsonl").read_text()
+HISTORY = (STORED / "0.12.0" / "saved.jsonl").read_text()
 KINDS = {
     "scenario": ("a.toml", SCENARIO, "lab validate FILE --sim"),
     "recipe": ("a.toml", 'command = ["sleep", "Zürich"]\n', "lab validate s.toml --program FILE --network loopback"),
