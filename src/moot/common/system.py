@@ -40,10 +40,7 @@ def time_suspended() -> float:
 
 def usable_cores() -> int:
     """The number of cores that this process may run on."""
-    if sys.platform == "linux":
-        return len(os.sched_getaffinity(0))
-    else:
-        return os.cpu_count() or 1
+    return os.process_cpu_count() or 1
 
 
 def raise_file_limit() -> None:

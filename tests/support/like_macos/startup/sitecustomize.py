@@ -108,5 +108,6 @@ def check_address(address: object) -> None:
 change_names()
 vars(fcntl)["fcntl"] = file_control
 vars(socket)["socketpair"] = socket_pair
+vars(os)["process_cpu_count"] = os.cpu_count  # as where `sched_getaffinity` is missing
 setattr(ctypes.CDLL, "__getitem__", symbol)  # noqa: B010  # mypy forbids the assignment
 sys.addaudithook(audit)
