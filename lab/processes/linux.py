@@ -31,12 +31,12 @@ class Namespace(enum.IntFlag):
 
 def unshare(kinds: Namespace) -> None:
     """Move the calling thread into new namespaces. A new PID namespace applies only to the thread's children."""
-    os.unshare(kinds)
+    _check(_libc.unshare(int(kinds)))
 
 
 def enter(namespace: int) -> None:
     """Move the calling thread into the namespace that a file descriptor refers to."""
-    os.setns(namespace)
+    _check(_libc.setns(namespace, 0))
 
 
 def enter_at(path: str) -> None:
