@@ -340,6 +340,17 @@ def test_an_aborted_run_has_a_page_that_says_so(tmp_path: Path) -> None:
     assert not page.exists()
 
 
+def test_a_cut_off_history_survives_a_report_into_its_own_folder(tmp_path: Path) -> None:
+    page = write_report([failed_run()], tmp_path)
+    file = page.with_suffix(".jsonl")
+    *lines, _ended = file.read_text().splitlines(keepends=True)
+    file.write_text("".join(lines))
+    records = library.history_of(file).records
+    CliRunner().invoke(cli, ["lab", "judge", str(file), "--report", str(tmp_path)], standalone_mode=False)
+    assert library.history_of(file).records == records
+    assert "Not finished: the history is cut off" in page.read_text()
+
+
 def test_an_expected_failure_is_not_green_and_a_skipped_run_has_its_reason(tmp_path: Path) -> None:
     whole = failed_run()
     expected = ran(whole.history, whole.scenario.expects[0], Expect(check="detection", off=True))
