@@ -118,7 +118,7 @@ export class PoolState {
     if (before === code) return;
     this.cells[cell] = code;
     if (isAlive(before) !== isAlive(code)) this.views[observer] ^= hash(subject);
-    if (this.processes[observer] === RUNNING && observer !== subject) {
+    if (this.observes(observer) && observer !== subject) {
       this.counts[subject * 6 + before] -= 1;
       this.counts[subject * 6 + code] += 1;
     }

@@ -66,7 +66,9 @@ function explainViews(model, state, now) {
 function areViewsRight(model, state, observers) {
   const running = new Set(observers.map((agent) => model.memberOf[agent]));
   return model.members.every((member) => {
-    const all = observers.map((observer) => state.status(observer, member));
+    const counts = state.countsOf(member); // reading each view instead would cost the square of the pool's size
+    const all = [...STATUSES.keys()].filter((code) => counts[code]);
+    if (state.observes(member)) all.push(state.status(member, member));
     const codes = state.viewless[member] ? all.filter((code) => code !== NONE) : all;
     const isKnown = !state.viewless[member] && state.processes[member] !== UNKNOWN;
     const expected = isKnown ? running.has(member) : isAlive(codes[0]);
