@@ -44,6 +44,13 @@ def test_a_report_has_no_key_and_gives_the_same_verdict_again() -> None:
     assert verdict in moot("lab", "run", str(SAVED), "--sim", "--jobs", "1", "-v").stdout
 
 
+def test_a_key_in_the_description_gets_its_name_too() -> None:
+    Path("k.toml").write_text(f'description = "Rotates to {NEW}."\n{SCENARIO}')
+    report()
+    assert files_with_keys() == []
+    assert f"Rotates to {key_alias(NEW)}." in SAVED.read_text()
+
+
 def test_a_second_report_replaces_a_copy_with_keys_and_accepts_one_with_a_comment() -> None:
     SAVED.write_text(sealed(dump(load(SCENARIO))))
     report()
