@@ -55,7 +55,9 @@ class EpochFacts(Protocol):
     @property
     def intact_links(self) -> Connectivity: ...
     def pool_of(self, agent: str) -> frozenset[str]: ...
+    def unheard_by(self, observer: str) -> frozenset[str]: ...
     def before(self, at: float) -> EpochFacts | None: ...
+    def since(self, at: float) -> Sequence[EpochFacts]: ...
 
 
 class Electorates:
@@ -123,15 +125,33 @@ class Electorates:
 
         That is so if it left or was removed while the servers had a majority to record that, or if a `call` has reset
         the voters while it was down. Of five servers, `leave 5` leaves four that count, but `kill 5` leaves five.
-        `trusts_cleanup` applies to that majority; see `Epoch.electorate_of`.
+
+        With `trusts_cleanup`, a later majority will do too, and so will the removal of a server that is out of reach
+        ever since. See `Epoch.electorate_of`.
         """
         pool = epoch.pool_of(process.agent)
         if any(agent in pool and process.ended <= at <= epoch.began for agent, at in self._resets):
             return True
-        deciding = (epoch.before(at) for at in _removal_times(self._world, process) if at <= epoch.began)
+        if trusts_cleanup and self._is_shut_out(epoch, process):
+            return True
+        times = (at for at in _removal_times(self._world, process) if at <= epoch.began)
+        chances = (each.began for at in times for each in epoch.since(at)) if trusts_cleanup else times
         return any(
-            each is None or self.of(each, process.agent, trusts_cleanup=trusts_cleanup).majority for each in deciding
+            each is None or self.of(each, process.agent, trusts_cleanup=trusts_cleanup).majority
+            for each in map(epoch.before, chances)
         )
+
+    def _is_shut_out(self, epoch: EpochFacts, process: Process) -> bool:
+        """Whether a majority has removed a server that still ran, as on a dark host, and has not heard it since."""
+        for removal in self._world.removals:
+            if removal.member != process.member or not process.covers(removal.at):
+                continue
+            since, sender = epoch.since(removal.at), removal.sender
+            if all(process.member in each.unheard_by(sender) for each in since):
+                for earlier in filter(None, (epoch.before(each.began) for each in since)):
+                    if self.of(earlier, process.agent, trusts_cleanup=True).majority - earlier.unheard_by(sender):
+                        return True
+        return False
 
     @cached_property
     def _resets(self) -> list[tuple[str, float]]:

@@ -4,7 +4,8 @@ Two rules are stricter than those of `Electorates`: only a majority admits a ser
 it has a vote. Other programs admit members in other ways, so these rules must never excuse a wrong value.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import lru_cache
 from math import inf
 from typing import Final, NamedTuple
 
@@ -67,15 +68,35 @@ def lost_majorities(world: World, promotion: float = PROMOTION) -> list[LostMajo
     return [loss for loss in losses if not _is_closed_region(world, loss)]
 
 
-def lasting_losses(world: World) -> list[LostMajority]:
-    """The losses that go on, even if new servers get their vote at once. Empty if no server has come or gone."""
-    is_unchanged = all(
-        own[0].began <= world.ready_at and not any(process.leaves for process in own)
-        for own in world.by_agent.values()
-    )
-    if is_unchanged and not world.removals:  # so that each wait in a rolling restart need not read the whole run
-        return []
-    return [loss for loss in lost_majorities(world, promotion=0.0) if loss.span.ended == inf]
+def following_losses(world: World) -> Callable[[], list[LostMajority]]:
+    """Return a function that gives the lasting losses of a growing world, if new servers get their vote at once.
+
+    It looks only if a server has come or gone since it last found none, so that each wait in a rolling restart need
+    not read the whole run.
+    """
+    found_none_at = -inf
+
+    @lru_cache(maxsize=1)
+    def lasting(_revision: int) -> list[LostMajority]:
+        nonlocal found_none_at
+        if all(at < found_none_at for at in _changes_of_members(world)):
+            return []
+        losses = [loss for loss in lost_majorities(world, promotion=0.0) if loss.span.ended == inf]
+        if not losses:
+            found_none_at = world.end
+        return losses
+
+    return lambda: lasting(world.revision)
+
+
+def _changes_of_members(world: World) -> Iterator[float]:
+    """Yield when a member was added or removed, began to leave, or may have returned after that."""
+    yield from (removal.at for removal in world.removals)
+    for member, own in world.by_member.items():
+        leaves = [leave.began for process in own for leave in process.leaves]
+        has_been_gone = leaves or any(removal.member == member for removal in world.removals)
+        starts = (process.began for process in (own if has_been_gone else own[:1]))
+        yield from (*leaves, *(at for at in starts if at > world.ready_at))
 
 
 def blocks_raft(world: World, fault: op.Fault) -> bool:
@@ -88,6 +109,13 @@ def blocks_raft(world: World, fault: op.Fault) -> bool:
 
 def _has_just_stopped(world: World, agent: str, at: float) -> bool:
     return any(process.ended == at for process in world.processes_during(agent, Span(at - RESOLUTION, at)))
+
+
+def _is_wiped(world: World, process: Process) -> bool:
+    """Whether a process has started without its member's files."""
+    commands = world.commands_during(process.began - RESOLUTION, process.began + RESOLUTION)
+    starts = (each.operation for each in commands if isinstance(each.operation, op.StartOperation))
+    return any(start.fresh and process.agent in start.members for start in starts)
 
 
 def _is_closed_region(world: World, loss: LostMajority) -> bool:
@@ -106,7 +134,11 @@ class _RaftElectorates(Electorates):
         """How many of the world's processes have been looked at."""
         self._latest: dict[str, Process] = {}
         self._new: set[str] = set()
-        """The agents that have had no vote since they were added, or since they returned from their retirement."""
+        """The agents that have had no vote since they were added, replaced, or back from their retirement."""
+        self._founders: set[str] = set()
+        """Those of them that have not met a voter yet, and so need no admission."""
+        self._wiped: set[str] = set()
+        """The agents that have lost their files. Each keeps its vote until the others replace it by a new server."""
 
     def advance(self, epoch: Epoch) -> Iterator[tuple[Process, Electorate]]:
         """Yield each electorate of the next epoch, with the first process of its oldest server.
@@ -120,6 +152,9 @@ class _RaftElectorates(Electorates):
             former = self._latest.get(process.agent)
             if self.is_retired(epoch, former, trusts_cleanup=True) if former else process.began > world.ready_at:
                 self._new.add(process.agent)
+                self._founders.add(process.agent)
+            elif _is_wiped(world, process):
+                self._wiped.add(process.agent)
             self._latest[process.agent] = process
             self._started += 1
         scopes: dict[LeaderScope, list[Process]] = {}
@@ -128,12 +163,19 @@ class _RaftElectorates(Electorates):
         for servers in scopes.values():
             electorate = self.of(epoch, servers[0].agent, trusts_cleanup=True)
             if epoch.span.seconds > 3 * RESOLUTION:  # a new process is in no pool before that
-                self._new -= electorate.voters
-                ready = self._new & epoch.staying - epoch.starting if electorate.majority else set()
-                self._new -= {
-                    each.agent for each in servers if each.agent in ready and self._has_vote(each, epoch.ended)
-                }
+                self._change_votes(epoch, servers, electorate)
             yield world.by_agent[servers[0].agent][0], electorate
+
+    def _change_votes(self, epoch: Epoch, servers: Sequence[Process], electorate: Electorate) -> None:
+        self._new -= electorate.voters
+        if electorate.voters:
+            self._founders -= {each.agent for each in servers}
+        if electorate.is_majority(electorate.majority - self._wiped):
+            self._new |= self._wiped & electorate.majority
+        ready = (self._new | self._wiped) & epoch.staying - epoch.starting if electorate.majority else set()
+        promoted = {each.agent for each in servers if each.agent in ready and self._has_vote(each, epoch.ended)}
+        self._new -= promoted
+        self._wiped -= promoted | self._new
 
     def links(self, epoch: EpochFacts) -> Connectivity:
         faults = [fault for fault in epoch.faults if blocks_raft(self._world, fault)]
@@ -142,12 +184,12 @@ class _RaftElectorates(Electorates):
     def _count(self, epoch: EpochFacts, servers: Sequence[Process]) -> Electorate:
         servers = [server for server in servers if server.agent == server.member]  # a clone gets no second vote
         admitted = [server for server in servers if server.agent not in self._new]
-        return super()._count(epoch, admitted or servers)  # the first servers need no admission
+        return super()._count(epoch, admitted or [server for server in servers if server.agent in self._founders])
 
     def _has_vote(self, server: Process, at: float) -> bool:
         """Whether a new server may have got its vote by a time. If its recipe reports none, it has."""
         if server.start.capabilities.is_observed_in_process:
-            is_counted = any(server.began < counted_at <= at for counted_at in self._world.voters_counted_at)
+            is_counted = any(server.began < counted_at < at for counted_at in self._world.voters_counted_at)
             return is_counted or at - server.began >= self._promotion
         votes = server.values.get(VOTER)
         return not votes or any(vote.text == "true" and vote.at <= at for vote in votes)

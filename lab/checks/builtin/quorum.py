@@ -32,7 +32,8 @@ class Quorum(Checker):
     two of three servers are down, and names that step. On real members, the run then ends at once.
 
     As in Raft, only a majority admits or removes a server, and a cut of UDP or of the port `gossip` does no harm. A
-    new server counts once it reports its vote. moot's agents report none, so they count after `voters=N`, or 20 s.
+    new or `fresh` server counts once it reports its vote. moot's agents report none, so they count after `voters=N`,
+    or 20 s.
     """
 
     within: Seconds = 0.0
@@ -69,7 +70,9 @@ def _command_behind(world: World, loss: LostMajority) -> Command | None:
     place = loss.server.start.location
     servers = {agent for agent, each in world.latest.items() if each.votes and each.start.location == place}
     found = None
-    for command in reversed(world.commands_during(at - RESOLUTION, at + RESOLUTION)):
+    commands = reversed(world.commands_during(at - RESOLUTION, at + RESOLUTION))
+    # A leave goes on after it has taken effect, so any other step is the likelier cause.
+    for command in sorted(commands, key=lambda each: isinstance(each.operation, op.Leave)):
         operation = command.operation
         if isinstance(operation, op.Kill | op.Pause | op.Restart | op.Move | op.Leave):
             if stopped := servers.intersection(operation.members):

@@ -15,6 +15,7 @@ from moot.lab.runs.timeline import timeline_of
 from tests.support.runs import POLLED, crash, fault, history, outcome, started, verdict, with_capabilities
 
 FORMED = Waited(1.5, Agreed(), 1.5, reached=True, is_startup=True)
+REPLACE_3 = ["?3 failed", "force-leave 3 by 1", "add", "?voters=3"]
 
 
 def played(*steps: str, size: int = 3, expect: str = '{ check = "quorum" }'):
@@ -43,6 +44,12 @@ def played(*steps: str, size: int = 3, expect: str = '{ check = "quorum" }'):
         ["clone 3", 'do="event x", after="5s"'],
         ['do="cut 2,3 udp", for="5s"'],
         ['do="partition 1", for="5s"'],
+        ["cut 3", *REPLACE_3, "kill 2", "?voters=2"],
+        ["pause 3", *REPLACE_3, 'do="kill 3", after="60s"', "kill 2", "?voters=2"],
+        ["cut 1", "?1 failed", "force-leave 2 by 1", 'do="heal", after="5s"'],
+        ["add", "leave 3", "?voters=3", "restart 1"],
+        ["add 3", "?voters=6", "leave 1-3", "?voters=3"],
+        ["restart 1 fresh", "?voters=3", "restart 2 fresh", "?voters=3", "restart 3 fresh", "?voters=3"],
     ],
 )
 def test_a_right_runbook_passes(steps: list[str]) -> None:
@@ -67,6 +74,13 @@ def test_a_right_runbook_passes(steps: list[str]) -> None:
         (["kill 3", "?3 failed", "force-leave 3", "add", "?agreed", "restart 1", "?voters=3"], "`restart moot-1`"),
         (["kill 1", "kill 2", "kill 3", "cut 3 udp", "delay 10ms", 'do="clear", after="5s"'], "after `kill moot-2`"),
         (["leave all", 'do="start all", after="5s"'], "after `leave 1-3`"),
+        (["add 3", "leave 1-3", "?voters=3"], "until the end: after `leave 1-3`, all voters had left"),
+        (["restart 1 fresh", "?agreed", "restart 2 fresh", "?voters=3"], "after `restart moot-2 fresh`, 1 of 2"),
+        (["leave 3", "?voters=2", "restart 1"], "after `restart moot-1`, 1 of 2 voters"),
+        (["leave 3", "?3 left", "kill 2"], "after `kill moot-2`, 1 of 2 voters"),
+        (["kill 2", "?2 failed", "leave 3"], "after `leave moot-3`, 1 of 2 voters"),
+        (["cut 3", *REPLACE_3, "heal", 'do="kill 2,3", after="40s"'], "after `kill 2-3`, 2 of 4 voters"),
+        (["add 2", "kill 2,3", "?voters=3"], "until the end: after `kill 2-3`, 1 of 3 voters"),
     ],
 )
 def test_a_wrong_runbook_fails_with_the_step_that_did_the_harm(steps: list[str], reason: str) -> None:
@@ -86,6 +100,18 @@ def test_a_wrong_runbook_fails_with_the_step_that_did_the_harm(steps: list[str],
 )
 def test_within_allows_a_brief_loss(step: str, expected: RunOutcome) -> None:
     assert played(step, expect='{ check = "quorum", within = "5s" }').outcome is expected
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        ["kill 2,3", "?2,3 failed", "force-leave 3", "start 2", "?leader", "add", "?voters=3", "kill 2", "?voters=2"],
+        ["restart all fresh", "?agreed", 'do="event x", after="10s"', "?voters=3"],
+    ],
+)
+def test_the_servers_recover_from_a_brief_loss(steps: list[str]) -> None:
+    result = played(*steps, expect='{ check = "quorum", within = "5s" }')
+    assert result.outcome is RunOutcome.PASSED, headline_of(result)
 
 
 def test_the_timeline_has_the_loss_without_the_check() -> None:
