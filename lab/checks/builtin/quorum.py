@@ -1,8 +1,10 @@
 """The checkers for runbooks, which must cost the servers neither their majority nor their leader."""
 
+from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from math import inf
+from operator import attrgetter
 from typing import Final
 
 from msgspec.structs import replace
@@ -12,7 +14,7 @@ from moot.lab.checks.checker import Checker
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.verdicts import Evidence, Verdict, failed, not_yet_due, nothing_to_judge, passed, took
 from moot.lab.history.capabilities import Observable
-from moot.lab.history.records import RESOLUTION, Command
+from moot.lab.history.records import RESOLUTION, Command, FaultBegan, Life, LifeEvent, Record
 from moot.lab.history.symptoms import Claim, Symptom, Truth
 from moot.lab.language import operations as op
 from moot.lab.language.amounts import Seconds
@@ -20,7 +22,6 @@ from moot.lab.language.selectors import LEADER
 from moot.lab.world.epochs import Epoch
 from moot.lab.world.processes import Process
 from moot.lab.world.quorum import LostMajority, blocks_raft, lost_majorities, place_of
-from moot.lab.world.world import World
 
 _SYMPTOM: Final = Symptom("", LEADER, Truth.CONNECTED, Claim.EMPTY)
 
@@ -53,7 +54,7 @@ class Quorum(Checker):
 
 def _evidence(context: CheckContext, loss: LostMajority, limit: float) -> Evidence:
     began, ended = loss.span
-    command = _command_behind(context.world, loss)
+    command = _command_behind(context, loss)
     cause = (
         f"`{context.world.name_of(command.operation)}`"
         if command
@@ -64,15 +65,16 @@ def _evidence(context: CheckContext, loss: LostMajority, limit: float) -> Eviden
     return Evidence(began, f"the majority was lost {length}: after {cause}, {loss}", command, _SYMPTOM)
 
 
-def _command_behind(world: World, loss: LostMajority) -> Command | None:
+def _command_behind(context: CheckContext, loss: LostMajority) -> Command | None:
     """The operation that cost the majority, or None after a crash. Several simulated ones can have the same time."""
-    at, missing = loss.span.began, loss.size // 2 + 1 - loss.connected
+    world, at, missing = context.world, loss.span.began, loss.size // 2 + 1 - loss.connected
     place = loss.server.start.location
     servers = {agent for agent, each in world.latest.items() if each.votes and each.start.location == place}
     found = None
     commands = reversed(world.commands_during(at - RESOLUTION, at + RESOLUTION))
-    # A leave goes on after it has taken effect, so any other step is the likelier cause.
-    for command in sorted(commands, key=lambda each: isinstance(each.operation, op.Leave)):
+    # Commands are in the order of their ends, but a leave goes on long after it has taken effect.
+    is_leave_last = _is_leave_last(context.history.records, at)
+    for command in sorted(commands, key=lambda each: isinstance(each.operation, op.Leave) != is_leave_last):
         operation = command.operation
         if isinstance(operation, op.Kill | op.Pause | op.Restart | op.Move | op.Leave):
             if stopped := servers.intersection(operation.members):
@@ -82,6 +84,15 @@ def _command_behind(world: World, loss: LostMajority) -> Command | None:
         if missing <= 0:
             break
     return found
+
+
+def _is_leave_last(records: Sequence[Record], at: float) -> bool:
+    """Whether a leave began after all else that has stopped or cut off a member at this time."""
+    first, last = (bisect_right(records, at + side, key=attrgetter("at")) for side in (-RESOLUTION, RESOLUTION))
+    for record in reversed(records[first:last]):
+        if isinstance(record, FaultBegan | Life):
+            return isinstance(record, Life) and record.what is LifeEvent.LEAVING
+    return False
 
 
 class RegainsLeader(Checker):
