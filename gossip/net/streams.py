@@ -30,8 +30,9 @@ from moot.gossip.wire.stream import FIRST_BYTES, StreamReader, encode_content, e
 
 STREAMS_MAX = 256
 """Maximum number of connections served concurrently: a quarter of the usual limit of 1,024 file descriptors."""
-PUSH_PULLS_MAX = 128
-"""Maximum number of push/pulls and other large requests served concurrently, as in memberlist."""
+PUSH_PULLS_MAX = 208
+"""Maximum number of push/pulls and other large requests served concurrently. memberlist's 128 would split the joins
+of 200 members into two batches, and the first would gossip about the second."""
 MEMORY_MAX = 128 * 1024 * 1024
 """Maximum total size in bytes of all incomplete requests and unsent replies. The same limit applies separately to
 each reply that this node receives. A push/pull of 100,000 members needs about 96 MiB."""
