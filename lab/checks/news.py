@@ -10,7 +10,7 @@ starts at 40 s. If all members that had the event are killed at 30 s, moot-3 nee
 from collections.abc import Callable, Collection, Mapping
 from functools import cache
 from math import inf
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 
 from moot.gossip.faults.model import MessageKind
 from moot.lab.checks.context import CheckContext
@@ -40,7 +40,7 @@ class News:
     ) -> None:
         self.disturbance = disturbance
         self._context = context
-        self._sources = sources
+        self._sources = sorted(sources, key=attrgetter("number"))  # so that a verdict always names the same one
         self._shown_at = shown_at
         self._kind = kind
         self._within_reach: Callable[[Epoch], dict[str, Disturbance]] = cache(self._find_within_reach)
