@@ -1,4 +1,4 @@
-"""Ends a run on real members as soon as its check `quorum` has failed. Later steps could only wait in vain."""
+"""Ends a run on real members as soon as `quorum` finds a lost majority. Later steps could only wait in vain."""
 
 import threading
 import time
@@ -7,6 +7,7 @@ from contextlib import contextmanager, suppress
 from typing import Final
 
 from moot.common.errors import MootError
+from moot.lab.checks.builtin.quorum import MAJORITY_LOST
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Result
 from moot.lab.history.history import History
@@ -25,7 +26,7 @@ class QuorumLost(Aborted):
     """The steps were cut short. `result` has only the verdict of `quorum`, since other checks need all steps."""
 
     def __init__(self, result: Result) -> None:
-        super().__init__("the servers lost their majority")
+        super().__init__(MAJORITY_LOST)
         self.result = result
 
 
@@ -33,7 +34,7 @@ class QuorumLost(Aborted):
 def watching_quorum(
     scenario: Scenario, session: ProcessSession, labelled: Callable[[History], History]
 ) -> Iterator[None]:
-    """During the block, the session's waits raise QuorumLost once that check has failed.
+    """During the block, the session's waits raise QuorumLost once that check has failed for a lost majority.
 
     A thread looks for the failure, so that no step is delayed.
     """
@@ -42,7 +43,7 @@ def watching_quorum(
 
     def failure() -> Result | None:
         result = judge(with_only(scenario, *watched), labelled(session.snapshot()), checks_of_recipes)
-        verdicts = tuple(pair for pair in result.verdicts if pair[0] in result.violated)
+        verdicts = tuple(pair for pair in result.verdicts if pair[1].summary == MAJORITY_LOST)
         return Result(scenario, result.history, verdicts) if verdicts else None
 
     def end_run() -> None:

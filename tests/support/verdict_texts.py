@@ -7,6 +7,7 @@ with the name of its run. docs/background/lab-design.md has the whole procedure.
 """
 
 import argparse
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from random import Random
@@ -125,5 +126,4 @@ if __name__ == "__main__":
     parser.add_argument("--runbooks", type=int, default=300)
     parser.add_argument("--cases", type=int, default=100)
     parser.add_argument("files", metavar="HISTORY", type=Path, nargs="*")
-    for line in lines(**vars(parser.parse_args())):
-        print(line)
+    sys.stdout.writelines(f"{line}\n" for line in lines(**vars(parser.parse_args())))

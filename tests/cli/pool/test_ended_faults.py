@@ -10,17 +10,15 @@ from moot.cli.pool.diagnoses import Facts, Problem
 from moot.cli.pool.local import local_agent
 from moot.http.situations import Situation
 from moot.lab.language.syntax import format_operation
-from moot.lab.world.current_state import CurrentState
-from moot.lab.world.epochs import Epochs
-from moot.lab.world.world import World
+from moot.lab.world.current_state import StateTracker
 from tests.support.agents import do, run_cluster
 from tests.support.runs import fault, history
 
 
 def test_each_earlier_fault_of_the_period_is_found_once() -> None:
     texts = ["partition b", "loss 60% b", "cut b", "cut c>d", "cut a>b", "cut b", "cut b>a"]
-    world = World.of(history(*(fault(10 * at, 10 * at + 5, text) for at, text in enumerate(texts, 1)), names="abcd"))
-    last = CurrentState(world, Epochs(world).last, 100).last_fault_against(["b"], "a", 80)
+    run = history(*(fault(10 * at, 10 * at + 5, text) for at, text in enumerate(texts, 1)), names="abcd")
+    last = StateTracker.of(run).state(100).last_fault_against(["b"], "a", 80)
     assert last is not None
     assert format_operation(last.fault) == "cut b>a"
     earlier = [(format_operation(each), seconds_ago) for each, seconds_ago in last.earlier]

@@ -15,10 +15,8 @@ from moot.lab.language.goals import Agreed, Goal, PoolCount, format_goal, parse_
 from moot.lab.language.operations import Partition
 from moot.lab.language.selectors import original_of
 from moot.lab.language.views import Status, View, Views, observers_by_view
-from moot.lab.world.current_state import CurrentState
-from moot.lab.world.epochs import Epochs
+from moot.lab.world.current_state import StateTracker
 from moot.lab.world.goals import GoalCheck
-from moot.lab.world.world import World
 from tests.lab.language.strategies import goals
 from tests.support.runs import at_the_end, crash, fault, history, life, saw, started
 
@@ -233,10 +231,10 @@ def test_an_outdated_entry_does_not_count_as_gone(records: list[Record], obstacl
 def live_state(*records: Record) -> GoalCheck:
     """Four members in a world that keeps no past, like that of a running cluster."""
     run = history(records, names="abcd")
-    world = World(run.names, keeps_past=False)
+    tracker = StateTracker(run.names, keeps_past=False)
     for record in run.records:
-        world.apply(record)
-    return GoalCheck(CurrentState(world, Epochs(world).last, world.end), run.names)
+        tracker.apply(record)
+    return GoalCheck(tracker.state(), run.names)
 
 
 def lasting(text: str) -> Record:

@@ -1,0 +1,167 @@
+"""Records when the servers had no majority, and when they had no leader."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from itertools import takewhile
+from math import inf
+from typing import Final, Literal
+
+from moot.lab.history.history import History
+from moot.lab.history.records import RESOLUTION, Command, FaultBegan, Life, Record, Value
+from moot.lab.language import operations as op
+from moot.lab.language.selectors import LEADER
+from moot.lab.world.processes import Process
+from moot.lab.world.raft.configuration import Count, place_of
+from moot.lab.world.raft.voters import Voters
+from moot.lab.world.values import ID, PEERS, named_by
+from moot.lab.world.world import World
+
+PROMOTION: Final = 20.0
+"""The seconds until a new server gets its vote. Autopilot looks every 10 s for servers that were stable for 10 s."""
+READING_POLLS: Final = 2
+"""After how many polls the lab has read a change of the voters."""
+
+type Lost = Literal["majority", "leader"]
+
+
+@dataclass(eq=False)
+class Loss:
+    """A time without a majority, or without a leader. `count` is from its beginning."""
+
+    what: Lost
+    cause: Record
+    count: Count
+    command: Command | None = None
+    """The operation that has cost the majority. There is none after a crash."""
+    ended: float = inf
+
+    @property
+    def began(self) -> float:
+        return self.cause.at
+
+    def describe_beginning(self) -> str:
+        if self.what == "majority":
+            return f"the majority was lost: {self.count}"
+        return f"the leader{place_of(self.count.oldest)} was lost"
+
+    def describe_end(self) -> str:
+        return f"the {self.what}{place_of(self.count.oldest)} was regained after {self.ended - self.began:.1f}s"
+
+    def blame(self, command: Command) -> None:
+        """Note an operation that has just ended, if it is the first that explains the cause."""
+        operation, cause = command.operation, self.cause
+        if self.command is not None:
+            return
+        if isinstance(cause, Life) and isinstance(operation, op.Kill | op.Pause | op.Restart | op.Move | op.Leave):
+            if cause.agent in operation.members:
+                self.command = command
+                self.count = self.count._replace(connected=self.count.connected.difference(operation.members))
+        elif cause is command or (isinstance(cause, FaultBegan) and isinstance(operation, op.Fault)):
+            self.command = command
+
+
+class _Periods:
+    """The losses of one kind. The servers of one leader are known by the oldest of them."""
+
+    def __init__(self, what: Lost) -> None:
+        self.all: list[Loss] = []
+        self.latest: dict[str, Loss] = {}
+        self._what = what
+
+    def follow(self, lacking: Iterable[Count], record: Record) -> list[Loss]:
+        """Begin a loss for each of these counts that has none. End all others, and return them."""
+        counts = {count.oldest.agent: count for count in lacking}
+        ended = [loss for key, loss in self.latest.items() if loss.ended == inf and key not in counts]
+        for loss in ended:
+            loss.ended = record.at
+        for key, count in counts.items():
+            if key not in self.latest or self.latest[key].ended < inf:
+                self.latest[key] = Loss(self._what, record, count)
+                self.all.append(self.latest[key])
+        return ended
+
+
+class Losses:
+    """Follows a history, which may still grow. `names` are the members with which the cluster began."""
+
+    def __init__(self, names: Sequence[str]) -> None:
+        self._world = World(names, keeps_past=False)
+        self._voters = Voters(self._world, PROMOTION)
+        self._configuration = self._voters.configuration
+        self._majorities = _Periods("majority")
+        self._leaders = _Periods("leader")
+        self._leading: dict[str, Process | None] = {}
+        """Each agent that has named itself as the leader, with its process if that still does."""
+
+    @classmethod
+    def of(cls, history: History) -> Losses:
+        losses = cls(history.names)
+        for record in history.records:
+            losses.apply(record)
+        return losses
+
+    @property
+    def majorities(self) -> list[Loss]:
+        """The times without a majority, in order. Even the briefest counts, as a simulated restart takes no time.
+
+        Later records can withdraw or reopen one of them.
+        """
+        return [loss for loss in self._majorities.all if not self._is_closed_region(loss)]
+
+    @property
+    def leaders(self) -> list[Loss]:
+        """The times at which no server named itself as the leader, although one had before.
+
+        moot's agents hold no election, and so have no leader to lose.
+        """
+        return [loss for loss in self._leaders.all if not self._is_closed_region(loss)]
+
+    def apply(self, record: Record) -> None:
+        self._world.apply(record)
+        is_recounted = self._voters.apply(record)
+        if is_recounted:
+            self._follow_majorities(record)
+        if isinstance(record, Value) and record.name in (LEADER, ID):  # either may be read first
+            self._read_leader(record)
+        elif not is_recounted:
+            return
+        if self._leading:
+            self._leaders.follow(filter(self._has_lost_leader, self._configuration.counts()), record)
+
+    def _follow_majorities(self, record: Record) -> None:
+        configuration, periods = self._configuration, self._majorities
+        lacking = [each for each in filter(configuration.is_founded, configuration.counts()) if not each.has_majority]
+        for count in lacking:
+            # A server turns out to be wiped only after its start, which therefore has not ended a loss.
+            starts = {count.servers[agent].began for agent in configuration.wiped & count.voters}
+            if (previous := periods.latest.get(count.oldest.agent)) and previous.ended in starts:
+                previous.ended = inf
+        for loss in periods.follow(lacking, record):
+            if self._was_read_late(loss, record):
+                periods.all.remove(loss)
+        if isinstance(record, Command):
+            for loss in takewhile(lambda each: each.began + RESOLUTION >= record.began, reversed(periods.all)):
+                loss.blame(record)
+
+    def _was_read_late(self, loss: Loss, end: Record) -> bool:
+        """Whether a loss has never happened, because a change of the voters may have come before it."""
+        if not (isinstance(end, Value) and end.name == PEERS):
+            return False
+        return end.at - loss.began < READING_POLLS * self._world.latest[end.agent].start.capabilities.interval
+
+    def _read_leader(self, value: Value) -> None:
+        server = self._world.latest.get(value.agent)
+        if server is not None and value.text is not None and not self._world.is_derived(value):
+            leads = any(named_by(each.text or "", [server]) for each in server.values.get(LEADER, [])[-1:])
+            if leads or server.agent in self._leading:
+                self._leading[server.agent] = server if leads else None
+
+    def _has_lost_leader(self, count: Count) -> bool:
+        leaders = [process for agent, process in self._leading.items() if agent in count.servers]
+        return bool(leaders) and not any(each is not None and each.is_awake for each in leaders)
+
+    def _is_closed_region(self, loss: Loss) -> bool:
+        """Whether all voters of one place leave for good, and the servers of another carry on."""
+        voters = (loss.count.servers[voter] for voter in loss.count.voters)
+        has_left = loss.ended == inf and all(each.has_left or each.is_leaving(self._world.end) for each in voters)
+        return has_left and any(count.has_majority for count in self._configuration.counts())
