@@ -126,15 +126,15 @@ def test_a_program_without_a_member_list_has_no_timeline() -> None:
     assert timeline_of(recorded) == []
 
 
-def test_a_member_has_a_number_only_if_that_selects_it_and_its_name_ends_in_it() -> None:
-    added = [started(5, name) for name in ("web-5", "web-4", "db-2", "web-1~2")]
+def test_members_keep_their_names_unless_all_names_end_in_their_numbers() -> None:
+    added = [started(5, name) for name in ("web-5", "web-4", "web-6", "db-2", "web-1~2")]
     operations = [
-        did(10, "kill web-1,web-2,db-1,web-4,web-5"),
+        did(10, "kill web-1,web-2,db-1,web-4,web-5,web-6"),
         did(11, "kill db-2,web-1~2"),
         did(12, "kill 9,1", "no"),
     ]
     assert shown(history(added, operations, names=["web-1", "web-2", "db-1"], end=13))[:3] == [
-        "10.0s kill 1-2,4-5,db-1",
+        "10.0s kill db-1,web-1,web-2,web-4..web-6",
         "11.0s kill db-2,web-1~2",
         "12.0s kill 9,1 (this operation failed)",
     ]
@@ -232,7 +232,11 @@ class Facts:
         entries.sort()
 
     def _selected(self, text: str | None) -> set[str]:
-        return set(select_with_external(tuple(text.split(",")), self.names)) if text else set()
+        def expanded(match: re.Match[str]) -> str:
+            return ",".join(f"{match[1]}-{number}" for number in range(int(match[2]), int(match[3]) + 1))
+
+        items = re.sub(r"([^,]+)-(\d+)\.\.\1-(\d+)", expanded, text or "").split(",")
+        return set(select_with_external(tuple(items), self.names)) if text else set()
 
 
 def assert_true_and_complete(recorded: History) -> None:
