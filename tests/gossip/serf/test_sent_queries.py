@@ -1,10 +1,12 @@
 """Sent queries: their contents, replies and deadlines, and the reports of key operations."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 import pytest
 
-from moot.gossip.config import SerfConfig
+from moot.gossip.address import Address
+from moot.gossip.config import LAN, SerfConfig
 from moot.gossip.errors import CommandError
 from moot.gossip.messages.serf import (
     QUERY_ACK,
@@ -18,7 +20,7 @@ from moot.gossip.messages.serf import (
     QueryResponse,
     TagFilter,
 )
-from moot.gossip.messages.swim import Suspect
+from moot.gossip.messages.swim import Suspect, User
 from moot.gossip.serf.events import KeyReport, KeysDone, QueryAcked, QueryAnswered, QueryDone, QueryReceived
 from moot.gossip.serf.members import MemberStatus, encode_tags
 from moot.gossip.serf.sent_queries import OPEN_MAX, UNKNOWN_SENDERS_MAX, USER_QUERIES_MAX
@@ -252,3 +254,15 @@ def test_refusals_and_invalid_answers_are_failures() -> None:
     report = key_report({"me": SUCCESS, "b": encode_serf(KeyResponse(False, "no")), "c": b"junk", "d": b"\x07\x80"})
     assert report.error == "3/4 nodes reported failure"
     assert [report.answers[name].text for name in "bcd"] == ["no", "invalid response", "invalid response"]
+
+
+@pytest.mark.parametrize("operation", list(KeyOperation))
+def test_a_removed_member_whose_host_answers_for_the_first_time_gets_no_new_key(operation: KeyOperation) -> None:
+    node = SerfDriver(swim_config=replace(LAN, validate_addresses=True))
+    elsewhere = Address(bytes((10, 0, 0, 9)), 80)
+    node.receive(alive("b", at=elsewhere))
+    node.leave_intent("b", 5)
+    node.serf.sent_queries.key_operation(node.now, operation, bytes(32))
+    node.serf.swim.gossip.validation.mark_valid(node.now, elsewhere)
+    is_sent = any(to == elsewhere and isinstance(user.body, Query) for to, user in node.sent(User))
+    assert is_sent is (operation in (KeyOperation.LIST, KeyOperation.REMOVE))
