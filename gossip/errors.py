@@ -54,6 +54,10 @@ class TagsTooLarge(TooLarge, ConfigError):
     """A member's tags are too large to be announced."""
 
 
+class TooManyEvents(CommandError):
+    """A user event was not sent, because earlier ones are still waiting for gossip. Send it again later."""
+
+
 class LeaveUnderWay(CommandError):
     """A leave is already in progress. Only the caller that started it receives the result."""
 

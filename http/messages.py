@@ -106,8 +106,8 @@ class Response:
         return self._compressed
 
 
-def text_response(status: int, text: str) -> Response:
-    return Response(text.encode("utf-8", "replace"), TEXT, status)
+def text_response(status: int, text: str, headers: Headers = ()) -> Response:
+    return Response(text.encode("utf-8", "replace"), TEXT, status, headers)
 
 
 def head_of(response: Response, is_compressed: bool = False) -> bytes:

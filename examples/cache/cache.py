@@ -13,6 +13,7 @@ import json
 import signal
 import sqlite3
 import threading
+import time
 import uuid
 from contextlib import closing, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -54,7 +55,11 @@ def write(key: str, value: bytes) -> None:
     with lock:
         cache.pop(key, None)
     # Equal events that two members send at the same time count as one, so make each event unique.
-    me.send_event("invalidate", f"{uuid.uuid4()} {key}")
+    while True:
+        try:
+            return me.send_event("invalidate", f"{uuid.uuid4()} {key}")
+        except moot.TooManyEvents:  # gossip is behind
+            time.sleep(1)
 
 
 def follow_invalidations() -> None:

@@ -127,7 +127,8 @@ class AsyncHandle(_Handle):
 
         A `str` is sent as UTF-8. With `coalesce`, agents may pass only the latest of several events with this name
         to their handlers. Equal events that two members send at the same time can count as one. Raises
-        `MessageTooLarge` if the name and the payload exceed about 470 bytes.
+        `MessageTooLarge` if the name and the payload exceed about 470 bytes, and `TooManyEvents` while gossip is
+        about 512 events behind. In both cases, nothing is sent.
         """
         await wait(self._runner.submit(commands.send_event, name, payload, coalesce))
 

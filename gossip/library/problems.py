@@ -10,7 +10,7 @@ import trio
 from moot.common.rate_limit import per_subject
 from moot.common.text import printable
 from moot.gossip.net.event_feed import NodeEvent, PeerUnreadable, SnapshotNote, StreamRefused
-from moot.gossip.serf.events import EventsDropped, LeftUnannounced
+from moot.gossip.serf.events import EventsDropped, LeftUnannounced, QueueBacklog
 from moot.gossip.swim.events import MergeRefused, NameConflict, Paused, StreamPingOnly
 
 REPEAT_AFTER = 60.0
@@ -41,7 +41,8 @@ class ProblemLog:
 
     def __call__(self, event: NodeEvent) -> None:
         problem = _describe(event)
-        if problem and (isinstance(event, SnapshotNote) or self._limiter_for(type(event)).allow(trio.current_time())):
+        is_local = isinstance(event, SnapshotNote | EventsDropped)
+        if problem and (is_local or self._limiter_for(type(event)).allow(trio.current_time())):
             log.warning("%s: %s", self._name, printable(problem))
 
 
@@ -65,4 +66,6 @@ def _describe(event: NodeEvent) -> str | None:
             return "leaving before the join has finished; the pool may list this member as failed"
         case EventsDropped(count):
             return f"gossip had no time for {count} of its events, which may be lost; send fewer or smaller events"
+        case QueueBacklog(queue, _, dropped) if dropped:
+            return f"the {queue} queue of gossip was full, so {dropped} of its messages were dropped"
     return None

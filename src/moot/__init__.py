@@ -32,12 +32,21 @@ __all__ = [  # noqa: RUF022  # in the order of the reference
     "NameTaken",
     "CommandError",
     "MessageTooLarge",
+    "TooManyEvents",
     "NotRunning",
 ]
 
 if TYPE_CHECKING:
     from moot.common.errors import ConfigError, MootError
-    from moot.gossip.errors import CommandError, JoinFailed, JoinRefused, MessageTooLarge, NameTaken, NotRunning
+    from moot.gossip.errors import (
+        CommandError,
+        JoinFailed,
+        JoinRefused,
+        MessageTooLarge,
+        NameTaken,
+        NotRunning,
+        TooManyEvents,
+    )
     from moot.gossip.library.handles import AsyncHandle, BlockingHandle
     from moot.gossip.library.membership import Membership, member
     from moot.gossip.library.streams import AsyncStream, BlockingStream

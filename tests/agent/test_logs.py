@@ -170,7 +170,7 @@ async def test_every_event_that_matters_is_one_line() -> None:
         ),
         *(CommandDone(Ticket(1), "late"), UserEventReceived(UserEvent(3, "deploy")), EventsLost(4)),
         QueryReceived(Query(3, 1, HERE, "db", (), 0, 0, 1, "load"), 9.0),
-        QueueBacklog("event", 130, 0),
+        *(QueueBacklog("event", 130, 0), QueueBacklog("event", 40, 20), QueueBacklog("query", 40, 20)),
         LeftUnannounced(),
         EventsDropped(488),
     ]

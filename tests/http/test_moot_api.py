@@ -11,7 +11,7 @@ from trio.testing import MockClock
 
 from moot.gossip.address import Address
 from moot.gossip.config import SerfConfig
-from moot.gossip.errors import CommandError, MessageTooLarge
+from moot.gossip.errors import CommandError, MessageTooLarge, TooManyEvents
 from moot.gossip.messages.serf import Coordinate, Query, QueryParams
 from moot.gossip.messages.swim import Suspect
 from moot.gossip.net.event_feed import Answers, Reply
@@ -71,6 +71,12 @@ async def test_wrong_events_and_queries_are_rejected(
     for path in ("event", "query") if "tags" not in body else ("query",):
         status, error = await put(live, path, body)
         assert (status, error[: len(text)]) == (400, text)
+
+
+async def test_an_event_that_must_wait_gets_status_429(agent: FakeApiAgent, live: RunningServer) -> None:
+    agent.fake.refusal = TooManyEvents("try again")
+    response = await live.request("PUT", "/v1/moot/event", body=b'{"name": "deploy"}')
+    assert (response.status, response.headers["retry-after"], response.text) == (429, "1", "try again")
 
 
 REPLIES: list[tuple[Reply | QueryDone, dict[str, object]]] = [

@@ -1,5 +1,6 @@
 """What a program can do with its member, under asyncio, under trio and in threads. mypy checks the `assert_type`s."""
 
+import re
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -9,6 +10,8 @@ import anyio
 import pytest
 
 import moot
+from moot.gossip.library.problems import ProblemLog
+from moot.gossip.serf.events import EventsDropped, QueueBacklog
 from tests.gossip.library.members import both_libraries, local_member, names, read_until
 from tests.support.processes import TIMEOUT, Net, Piped, until
 
@@ -134,3 +137,22 @@ def test_force_leave_accepts_a_member_that_only_the_snapshot_lists(tmp_path: Pat
         a.force_leave("b")
         with pytest.raises(moot.CommandError, match="no member named 'b'"):
             a.force_leave("b")
+
+
+@pytest.mark.slow
+def test_a_burst_of_events_ends_with_a_documented_error() -> None:
+    def send_burst() -> None:
+        for _ in range(100_000):
+            me.send_event("invalidate", bytes(400))
+
+    with local_member("a") as me, local_member("b", me):
+        until(lambda: len(me.members()) == 2, "the join")
+        with pytest.raises(moot.TooManyEvents, match="try again"):
+            send_burst()
+
+
+async def test_each_loss_of_events_and_a_trimmed_queue_are_logged(caplog: pytest.LogCaptureFixture) -> None:
+    log = ProblemLog("a")
+    for event in (EventsDropped(7), EventsDropped(8), QueueBacklog("event", 130, 0), QueueBacklog("event", 40, 9)):
+        log(event)
+    assert [re.findall(r"\d+", message) for message in caplog.messages] == [["7"], ["8"], ["9"]]

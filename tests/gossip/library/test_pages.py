@@ -17,7 +17,7 @@ ROOT = Path(__file__).parents[3]
 PUBLIC_NAMES = """
     member Membership AsyncHandle BlockingHandle AsyncStream BlockingStream
     Member Status MemberEvent Change UserEvent EventsLost Query
-    MootError ConfigError JoinFailed JoinRefused NameTaken CommandError MessageTooLarge NotRunning
+    MootError ConfigError JoinFailed JoinRefused NameTaken CommandError MessageTooLarge TooManyEvents NotRunning
 """
 PROGRAMS = [*python_examples("README.md"), *python_examples("docs/guides/program.md")]
 

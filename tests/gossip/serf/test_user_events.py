@@ -160,8 +160,9 @@ def test_a_sent_event_has_the_time_of_the_event_clock(node: SerfDriver) -> None:
 
 def test_an_unsent_event_expires_when_peers_would_reject_it_as_too_old() -> None:
     node = SerfDriver("b", config=SerfConfig(event_buffer=2))
-    for expired in (0, 0, 1):
-        node.serf.user_events.send(0.0, "deploy")
+    node.serf.user_events.send(0.0, "deploy")
+    for ltime, expired in ((2, 0), (3, 1)):
+        node.event(ltime)
         assert node.serf.user_events.expired == expired
 
 
@@ -352,6 +353,7 @@ def test_a_queue_is_truncated_at_each_check_and_when_it_reaches_twice_its_limit(
     for ltime, depth in enumerate((1, 2, 3, 4, 5, 3, 4, 5)):
         node.event(ltime)
         assert node.serf.stats().event_queue == depth
+    assert node.take(QueueBacklog) == [QueueBacklog("event", 6, 3)]
     node.run(7.0, Timer.QUEUE_CHECK)
     assert (node.take(QueueBacklog), node.serf.stats().event_queue) == ([QueueBacklog("event", 5, 2)], 3)
 
