@@ -166,6 +166,29 @@ def test_a_reload_closes_rpc_connections_once_tls_is_mandatory(tmp_path: Path) -
         assert not is_served(connection, ping)
 
 
+def test_a_reload_shuts_a_web_servers_certificate_out_of_rpc(tmp_path: Path) -> None:
+    authority = Authority(tmp_path)
+    pair = authority.issue("one", names=["server.global.nomad"])
+    context = authority.contexts(authority.issue("web", names=["www.example.test"])).rpc_client
+    ping, response = encode_request("Status.Ping", 1, {}), Header("Status.Ping", 1).encode() + EMPTY
+    with run_agent() as agent:
+
+        def connect() -> ssl.SSLSocket:
+            plain = socket.create_connection(agent.started["rpc"].split(":"), TIMEOUT)
+            plain.sendall(bytes([Mode.TLS]))
+            return context.wrap_socket(plain)
+
+        agent.reload({"tls": authority.block(pair, rpc=True)})
+        with connect() as connection:
+            connection.sendall(bytes([Mode.RPC]) + ping)
+            with connection.makefile("rb") as reader:
+                assert reader.read(len(response)) == response
+            agent.reload({"tls": authority.block(pair, rpc=True, verify_server_hostname=True)})
+            assert not is_served(connection, ping)
+        with connect() as connection:
+            assert not is_served(connection, bytes([Mode.RPC]) + ping)
+
+
 @pytest.mark.parametrize(
     ("key", "weaker"),
     [

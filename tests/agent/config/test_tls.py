@@ -1,6 +1,7 @@
 """The `tls` block: its settings, errors in its files, warnings about certificates, and mutual TLS on the RPC port."""
 
 import ssl
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -185,6 +186,8 @@ def test_certificates_that_other_agents_refuse_give_a_warning(authority: Authori
     pair = authority.issue("three", names=["server.europe.nomad"])
     settings = both(authority, pair, verify_server_hostname=True)
     assert "not valid for 'server.asia.nomad'" in warnings(settings, region="asia")
+    web = both(authority, authority.issue("four", names=["www.example.test"]), verify_server_hostname=True)
+    assert "client.asia.nomad" in warnings(web, region="asia", is_server=False)
     assert warnings(settings, region="europe") == warnings(settings, region="asia", is_server=False) == ""
 
 
@@ -232,3 +235,26 @@ async def test_the_certificate_must_name_the_region_when_that_is_verified(tmp_pa
         await ping(server, loose, "eu")
         with pytest.raises(NoResponse, match="certificate verify failed"):
             await ping(server, strict, "eu")
+
+
+@pytest.mark.parametrize(
+    ("common_name", "name", "is_admitted"),
+    [
+        *(("a", name, True) for name in ("server.global.nomad", "server.eu.1.nomad", "*.eu.nomad")),
+        ("a", "client.global.nomad", True),
+        ("client.global.nomad", "www.example.test", True),
+        *(("a", name, False) for name in ("www.example.test", "client.eu.nomad", "cli.global.nomad", "server.nomad")),
+        ("a", "server.global.nomad.example.test", False),
+    ],
+)
+async def test_only_servers_and_the_regions_clients_are_admitted_when_names_are_verified(
+    tmp_path: Path, common_name: str, name: str, is_admitted: bool
+) -> None:
+    authority = Authority(tmp_path)
+    caller = authority.contexts(authority.issue(common_name, names=[name]))
+    async with serving_rpc(HOST) as server:
+        server.rpc.tls = authority.contexts(authority.issue("server")).rpc_server
+        await ping(server, caller)
+        server.rpc.verifies_names = True
+        with nullcontext() if is_admitted else pytest.raises(NoResponse):
+            await ping(server, caller)
