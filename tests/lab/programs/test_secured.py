@@ -98,6 +98,34 @@ def test_a_consul_client_gets_its_certificate_from_a_server_with_acls(
         socket.create_connection((cluster.agent("server-1").host, 8501)).close()
 
 
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("own_state_folder", "user_namespaces")
+@pytest.mark.parametrize(
+    ("config", "is_open"),
+    [
+        ({"datacenter": "east", "primary_datacenter": "west", "ui_dir": "/"}, True),
+        ({"acl_datacenter": "west", "acl_default_policy": "deny"}, False),
+        (
+            {"acl_datacenter": "dc1", "acl_default_policy": "deny", "acl_down_policy": "deny", "acl_ttl": "5s"}
+            | {
+                f"acl_{kind}_token": f"5f0c7a52-0000-4000-8000-00000000000{number}"
+                for number, kind in enumerate(["master", "agent", "agent_master", "replication"])
+            },
+            False,
+        ),
+    ],
+    ids=["own web interface", "another datacenter", "all tokens"],
+)
+def test_consuls_legacy_settings_decide_whether_it_has_acls(config: dict, is_open: bool, tmp_path: Path) -> None:
+    require_tool("consul", "conda-forge's package consul")
+    (tmp_path / "old.json").write_text(json.dumps(config))
+    script = f"consul kv put a b && {'' if is_open else '!'} CONSUL_HTTP_TOKEN= consul kv put a c"
+    options = ["--program=consul", "--clients=1", f"--config={tmp_path}/old.json", "--timeout=120"]
+    done = moot("cluster", "run", "1", *options, "--", "sh", "-c", script)
+    assert done.returncode == 0, done.stderr
+
+
 def test_a_relative_path_to_a_certificate_gets_a_hint(tmp_path: Path) -> None:
     (tmp_path / "nomad-agent-ca.pem").touch()
     (tmp_path / "a.hcl").write_text(NOMAD.replace("HERE/", ""))
