@@ -18,7 +18,7 @@ from moot.cli.pool.local import LocalAgent
 from moot.gossip.serf.members import MemberStatus
 from moot.http.client.nomad import Member
 from moot.http.messages import HttpError
-from moot.http.schema import ForceLeaveResult
+from moot.http.schema import ForceLeaveReport, ForceLeaveResult
 from moot.http.situations import Situation, explain
 from moot.lab.cluster.status import ClusterStatus
 from moot.lab.interpreter.result import OperationResult
@@ -153,3 +153,29 @@ def test_each_force_leave_has_its_own_time_limit() -> None:
     cluster = SlowCluster(dict.fromkeys(delays, "left"), delays)
     assert [result.after for result in cluster.force_leave(prune=False)] == ["left", "left", "leaving"]
     assert cluster.now == pytest.approx(150 + 90, abs=0.5)
+
+
+@pytest.mark.parametrize(
+    ("status", "answered", "done", "seconds"),
+    [("left", "0", True, 6), ("alive", "0", False, 6), ("leaving", "2", False, 6), ("leaving", "0", False, 90)],
+    ids=["crashed", "refutes", "answers a probe", "never detected"],
+)
+def test_any_agent_is_given_time_to_notice_a_crash(
+    status: str, answered: str, done: bool, seconds: int, capsys: pytest.CaptureFixture[str]
+) -> None:
+    sleeps: list[float] = []
+
+    def view() -> Mock:
+        is_late = sum(sleeps) >= 6
+        member = Mock(status=status if is_late else "leaving", udp=Mock(answered=None))
+        member.name, member.tcp.answered = "b", answered if is_late else "0"
+        return Mock(time="1", members=[member])
+
+    result = ForceLeaveResult(name="b", before="alive", after="leaving", done=False, note="it is still leaving")
+    client = Mock(view=view, force_leave_each=lambda *_, **__: ForceLeaveReport("a", [result]))
+    listed = Mock(members=[Member(Name="b", Addr="10.0.0.2", Port=4648, Status="alive", Tags={})])
+    clock = Mock(monotonic=lambda: sum(sleeps), sleep=sleeps.append)
+    with patch.multiple(membership, time=clock, member_list=lambda _: listed, missing_members=lambda _: []):
+        membership._force_leave_by_api(client, ["b"], prune=False, force=False)
+    assert (result.after, result.done, sum(sleeps)) == (status, done, seconds)
+    assert capsys.readouterr().err == "waiting until a notices that b has exited\n"
