@@ -141,6 +141,15 @@ def test_a_users_own_variable_is_ignored(name: str) -> None:
     assert loaded(**{name: "1"}).notices == []
 
 
+@pytest.mark.parametrize("name", ["MOOT_KEY", "MOOT_SERVER_KEY", "MOOT_KEY_PATH"])
+def test_the_value_tells_a_users_own_key_from_a_gossip_key(name: str) -> None:
+    for own in ("certs/key.pem", "/tls/server.key", "/etc/serf/tls.pem", "-----BEGIN PRIVATE KEY-----\nMC4C"):
+        assert not loaded(**{name: own}).server.encrypt
+    for gossip in (KEY, "/run/secrets/gossip", "/run/secrets/gossip.key", "local.keyring"):
+        with pytest.raises(ConfigError, match="did you mean MOOT_ENCRYPT"):
+            loaded(**{name: gossip})
+
+
 @pytest.mark.parametrize("service", ["MOOT", "MOOT_GOSSIP", "MOOT_API", "MOOT_TLS"])
 def test_the_variables_of_a_kubernetes_service_are_ignored(service: str) -> None:
     variables = {
