@@ -1,6 +1,7 @@
 """The command line without a pool: help, usage, errors, exit codes, and how single lines are printed."""
 
 import base64
+import io
 import os
 import shlex
 import signal
@@ -19,6 +20,7 @@ import pytest
 from msgspec import convert
 
 from moot.cli import main
+from moot.cli.arguments import INPUT_MAX, input_of
 from moot.cli.dashes import with_double_dashes
 from moot.cli.interruptions import STOP_SIGNALS, Interrupted, exit_on_signal, outliving_readers
 from moot.cli.pool.events import event_line, reply_text
@@ -374,3 +376,22 @@ def test_a_view_shows_suspicions(monkeypatch: pytest.MonkeyPatch) -> None:
     assert second.split() == ["b", "alive", "4", "0", "silent", "?", "0.9", "ms", "joined", "20", "min", "ago"]
     assert third.split()[1] == "suspect"
     assert suspected == "c is suspected by a, c\\x1b, and has 3.9 s left to refute"
+
+
+def test_validate_reads_the_node_id_but_creates_none(tmp_path: Path) -> None:
+    config, stored = tmp_path / "agent.hcl", tmp_path / "moot" / "node-id"
+    config.write_text(f'data_dir = "{tmp_path}"')
+    stored.parent.mkdir()
+    assert (moot("config", "validate", str(config)).returncode, stored.exists()) == (0, False)
+    stored.touch()
+    done = moot("config", "validate", str(config))
+    assert (done.returncode, "contains no UUID" in done.stderr) == (1, True)
+
+
+def test_standard_input_is_read_whole_or_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(bytes(INPUT_MAX))))
+    assert input_of("-") == bytes(INPUT_MAX)
+    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(bytes(3 * INPUT_MAX))))
+    with pytest.raises(click.ClickException, match="standard input has more than"):
+        input_of("-")
+    assert sys.stdin.buffer.tell() == INPUT_MAX + 1
