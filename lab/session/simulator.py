@@ -31,7 +31,7 @@ from moot.lab.interpreter.interpreter import Interpreter
 from moot.lab.language import operations as op
 from moot.lab.language.errors import ClusterError, Unsupported, tags_not_listed
 from moot.lab.language.faults import ActiveFaults, check_without_ip_packets, effects, flooded
-from moot.lab.language.keys import key_of
+from moot.lab.language.keys import check_confirmed, key_of
 from moot.lab.language.roster import Roster
 from moot.lab.language.scenario import Scenario
 from moot.lab.language.selectors import LEADER
@@ -318,13 +318,12 @@ class SimulatedBackend:
             done = host.ends[ticket]
             assert isinstance(done, KeysDone)
             confirmed.update(name for name, answer in done.report.answers.items() if answer.result)
-            refusing = [name for name in done.report.answers if name not in confirmed]
+            refusals = {name: answer.text for name, answer in done.report.answers.items() if name not in confirmed}
             silent = [name for name in done.report.silent if name not in confirmed]
             silent_and_alive = [name for name in silent if host.status_of(name) == "alive"]
             if not silent_and_alive:
                 break
-        if missing := refusing + (silent_and_alive if operation is KeyOperation.LIST else silent):
-            raise ClusterError(f"not confirmed by {', '.join(sorted(missing))}")
+        check_confirmed(refusals, silent_and_alive if operation is KeyOperation.LIST else silent)
 
     async def _finish(self, host: Host, ticket: Ticket) -> op.Reply:
         """Wait for the end of a command. Raises ClusterError if it fails."""

@@ -5,7 +5,8 @@ from base64 import b64encode
 import pytest
 
 from moot.lab.interpreter.key_listing import key_listing
-from moot.lab.language.keys import key_alias, key_of
+from moot.lab.language.errors import ClusterError
+from moot.lab.language.keys import check_confirmed, key_alias, key_of
 from moot.testing import BlockingCluster, SimulatedCluster
 from tests.cli.commands import moot
 from tests.conftest import require_tool
