@@ -30,6 +30,23 @@ def test_the_simulator_lists_the_running_members() -> None:
         assert cluster.do("key list").result.splitlines()[1:] == ["new: installed on moot-1, moot-2"]
 
 
+def test_a_paused_member_is_listed() -> None:
+    with SimulatedCluster(3, encrypt=True) as cluster:
+        cluster.do("pause 3")
+        cluster.until("3 failed")
+        cluster.do("key install new")
+        assert "new: installed on moot-1, moot-2; missing on moot-3" in cluster.do("key list").result
+        cluster.do("kill 3")
+
+
+def test_a_request_that_is_not_confirmed_gives_each_members_reason() -> None:
+    check_confirmed({}, [])
+    with pytest.raises(ClusterError, match=r"^not confirmed by a, d: disk full; b: no answer; c: refused$"):
+        check_confirmed({"d": "disk full", "c": "", "a": "disk full"}, ["b"])
+    with SimulatedCluster(2, encrypt=True) as cluster, pytest.raises(ClusterError, match="not in the keyring"):
+        cluster.do("key use new")
+
+
 @pytest.mark.slow
 @pytest.mark.live
 @pytest.mark.usefixtures("own_state_folder", "user_namespaces")
