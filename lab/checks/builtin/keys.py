@@ -7,7 +7,7 @@ from math import inf
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from moot.common.text import count
+from moot.common.text import count, joined
 from moot.lab.checks.checker import Checker
 from moot.lab.checks.context import CheckContext
 from moot.lab.checks.verdicts import Evidence, Verdict, failed, inconclusive, passed, too_early
@@ -50,6 +50,7 @@ class SameKeys(Checker):
             keyrings.append(f"{count(same, 'member')} with {listed(common)}")
             for state in (by_agent[agent] for agent in pool if _keyring(by_agent[agent]) != common):
                 text = f"{state.agent} ended with {listed(state.keys)}, but most members had {listed(common)}"
+                text += _missed_steps(context, state, common)
                 symptom = Symptom(state.agent, "keys", Truth.CONNECTED, Claim.DIFFERENT)
                 others.append(Evidence(state.at, text, state, symptom))
         metrics = {"same": len(states) - len(others), "agents": len(states)}
@@ -90,7 +91,23 @@ class _Request(NamedTuple):
     key: str
 
     def is_shown_by(self, keys: Sequence[str]) -> bool:
-        return self.key in keys[:1] if self.action == "use" else self.key not in keys
+        if self.action == "remove":
+            return self.key not in keys
+        return self.key in (keys[:1] if self.action == "use" else keys)
+
+
+def _missed_steps(context: CheckContext, state: KeyState, common: Sequence[str]) -> str:
+    """A clause that names the requests whose result only this member has, or only the others. It may be empty."""
+    pool = next(each for each in context.world.pools.split(list(context.world.by_agent)) if state.agent in each)
+    changes = [request for sender, request in _requests(context) if sender in pool and request.action != "list"]
+    latest = {(each.key, each.action == "use"): each for each in changes}  # a `remove` outdates an `install`
+    requests = sorted(latest.values(), key=attrgetter("command.at"))
+    clauses = []
+    for who, lacking, having in ((state.agent, state.keys, common), ("they", common, state.keys)):
+        missed = [each for each in requests if each.is_shown_by(having) and not each.is_shown_by(lacking)]
+        if steps := [f"`{context.world.name_of(each.command.operation)}`" for each in missed]:
+            clauses.append(f"; {who} missed {joined(steps)}")
+    return "".join(clauses)
 
 
 def _without_effect(

@@ -78,3 +78,17 @@ def test_the_built_in_rotation_notices_a_broken_keyring(monkeypatch: pytest.Monk
     result = simulated.run(library.scenario("key-rotation"))
     assert result.outcome is RunOutcome.FAILED
     assert {expect.check: each.outcome for expect, each in result.verdicts}["same-keys"] is Outcome.FAILED
+
+
+@pytest.mark.parametrize(
+    ("rotated", "ending"),
+    [
+        ("ab", "; c missed `key install third by a`, `key use third by a` and `key remove new by a`"),
+        ("a", "; they missed `key install third by a`, `key use third by a` and `key remove new by a`"),
+    ],
+)
+def test_the_evidence_names_the_steps_that_members_missed(rotated: str, ending: str) -> None:
+    steps = [*request(8, "install", "old"), *request(9, "install", "third"), *request(10, "use", "third")]
+    after = [state for state in keys(12, "third", "old") if state.agent in rotated]
+    (evidence,) = verdict(history(START, steps, request(11, "remove", "new"), after), "same-keys").evidence
+    assert evidence.text.endswith(ending)
