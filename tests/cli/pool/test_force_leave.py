@@ -179,3 +179,12 @@ def test_any_agent_is_given_time_to_notice_a_crash(
         membership._force_leave_by_api(client, ["b"], prune=False, force=False)
     assert (result.after, result.done, sum(sleeps)) == (status, done, seconds)
     assert capsys.readouterr().err == "waiting until a notices that b has exited\n"
+
+
+def test_a_member_that_the_cluster_did_not_start_may_have_crashed_too() -> None:
+    cluster = SlowCluster({"guest": "left"})
+    status = cluster.status
+    cluster.status = lambda: replace(status(), agents=[cluster_agent("a-1")])
+    with patch.object(membership, "_subjects", lambda _, name: [name]):
+        (result,) = cluster.force_leave(prune=False)
+    assert (result.after, result.done) == ("left", True)
