@@ -1,4 +1,4 @@
-"""The runbooks in the guide to Nomad and Consul run unchanged on every program."""
+"""The runbooks in the guide run unchanged on every program."""
 
 import re
 from base64 import b64encode
@@ -10,14 +10,15 @@ from msgspec.structs import replace
 from moot.lab.checks.results import FailFast, RunOutcome, Trial
 from moot.lab.language.goals import parse_goal
 from moot.lab.language.keys import key_of
-from moot.lab.language.scenario import Wait
+from moot.lab.language.scenario import Step, Wait
+from moot.lab.language.syntax import parse_operation
 from moot.lab.runs import library, simulated
 from moot.lab.runs.headlines import headline_of
 from moot.lab.runs.real import RunOptions, run_on_agents
 from moot.lab.runs.scenario_file import load
 from tests.conftest import require_tool
 
-GUIDE = Path(__file__).parents[3] / "docs" / "guides" / "nomad-consul.md"
+GUIDE = Path(__file__).parents[3] / "docs" / "guides" / "runbooks.md"
 RUNBOOKS = {each.name: each for each in map(load, re.findall(r"```toml\n(.*?)```", GUIDE.read_text(), re.DOTALL))}
 
 
@@ -47,7 +48,7 @@ def test_a_runbook_passes_on_real_programs(name: str, program: str) -> None:
 
 
 def test_the_wrong_runbook_gets_the_verdict_that_the_guide_shows() -> None:
-    result = simulated.run(RUNBOOKS["hasty-rotation"], 1)
+    result = simulated.run(RUNBOOKS["hasty-replacement"], 1)
     assert f"FAILED {result}\n  {headline_of(result).reason}\n" in GUIDE.read_text()
 
 
@@ -58,8 +59,8 @@ def test_the_wrong_runbook_gets_the_verdict_that_the_guide_shows() -> None:
 def test_a_lost_quorum_ends_a_real_run_early(program: str) -> None:
     if program != "moot":
         require_tool(program, f"HashiCorp's {program}")
-    wrong = RUNBOOKS["hasty-rotation"]
-    endless = replace(wrong, steps=(*wrong.steps[:2], Wait(until=parse_goal("voters=4"), within=3600.0)))
+    steps = Step(do=(parse_operation("restart all"),)), Wait(until=parse_goal("voters=4"), within=3600.0)
+    endless = replace(RUNBOOKS["hasty-replacement"], steps=steps)
     trial = Trial(library.for_program(endless, program, built_in=False), 1)
     (result,) = run_on_agents([trial], 1, print, RunOptions(fail_fast=FailFast.ALWAYS, keeps_failed=False))
     assert (result.outcome, [expect.check for expect, _ in result.verdicts]) == (RunOutcome.FAILED, ["quorum"])
