@@ -8,13 +8,16 @@ import pytest
 from moot.lab.cluster.status import ClusterAgent, ClusterStatus
 from moot.lab.history.crashes import last_output
 from moot.lab.history.history import History
-from moot.lab.history.records import Command, Life, LifeEvent, Record, Sample
-from moot.lab.language.scenario import Step
+from moot.lab.history.records import Command, Life, LifeEvent, Record, Sample, Waited
+from moot.lab.language.goals import parse_goal
+from moot.lab.language.scenario import Step, Wait
 from moot.lab.language.syntax import format_operation, parse_operation
 from moot.lab.programs.description import local_spec
 from moot.lab.runs.replay import omissions, scenario_of
+from moot.lab.runs.signals import with_stops_by_user
 from moot.lab.supervisor import records
 from moot.lab.world.exits import Exit
+from moot.lab.world.world import World
 from tests.support.runs import fault, history, life, pause, saw, started
 
 NAMES = ("moot-1", "moot-2", "moot-3")
@@ -182,3 +185,39 @@ def test_the_records_that_the_page_keeps_still_show_an_old_leave(monkeypatch: py
     for record in run_with(*leave, *(Sample(at, "moot-1") for at in range(30, 100))).records:
         recent.add(record)
     assert steps(recent.history(NAMES)) == ["17: leave moot-3"]
+
+
+STOPS: dict[str, tuple[list[Record], list[str], LifeEvent | None]] = {
+    "a kill": ([exited(-SIGKILL)], ["20-20: kill moot-3"], LifeEvent.KILLED),
+    "a pause": (pause(10, 15, "moot-3"), ["10-10: pause moot-3", "15-15: resume moot-3"], None),
+    "a leave after a signal": (
+        [lists_itself(17, "leaving"), exited(1, CAUGHT)],
+        ["17-20: leave moot-3"],
+        LifeEvent.LEFT,
+    ),
+    "a leave by the program's own command, which another list shows first": (
+        [saw(16.8, "moot-1", "moot-3", "leaving"), lists_itself(17, "leaving"), exited(0)],
+        ["16.8-20: leave moot-3"],
+        LifeEvent.LEFT,
+    ),
+    "an error during a leave": ([lists_itself(17, "leaving"), exited(1, "lost my lease")], [], LifeEvent.ENDED),
+    "an exit without a leave": ([exited(0)], [], LifeEvent.ENDED),
+    "a crash": ([exited(-SIGSEGV)], [], LifeEvent.ENDED),
+}
+
+
+@pytest.mark.parametrize("name", STOPS)
+def test_the_stops_by_a_script_become_operations_but_crashes_do_not(name: str) -> None:
+    parts, expected, cause_of_exit = STOPS[name]
+    run = with_stops_by_user(run_with(*parts))
+    done = [f"{each.began:g}-{each.at:g}: {format_operation(each.operation)}" for each in run.of(Command)[1:]]
+    assert (done, World.of(run).latest["moot-3"].cause_of_exit) == (expected, cause_of_exit)
+    assert len(steps(run)) == len(expected)
+
+
+def test_a_wait_for_the_voters_is_saved_between_its_operations() -> None:
+    goal = parse_goal("voters=3")
+    first, last = (Waited(at, goal, 2, reached=True) for at in (8, 20))
+    run = run_with(did(5, 6, "restart moot-3"), first, did(8.01, 9, "restart moot-2"), last)
+    _, before, wait, after = scenario_of(STATUS, run).steps
+    assert (before.at, wait, after.at) == (5, Wait(until=goal, at=8), 8)
