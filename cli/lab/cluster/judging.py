@@ -1,0 +1,156 @@
+"""The verdict of `moot cluster run --check`. This module is slow to import."""
+
+import os
+import signal
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, redirect_stdout
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from moot.cli.arguments import usage_errors
+from moot.cli.console import echo, print_wrapped
+from moot.cli.interruptions import STOP_SIGNALS
+from moot.cli.lab.cluster.commands import NOT_EXECUTABLE, NOT_FOUND, CommandEnd
+from moot.cli.lab.results import conclude, print_result
+from moot.cli.lab.run_options import note_hidden_file
+from moot.common.errors import MootError
+from moot.common.text import printable
+from moot.lab.checks.results import Trial
+from moot.lab.cluster.client import Cluster
+from moot.lab.cluster.discovery import running_clusters
+from moot.lab.cluster.saved import describe_end
+from moot.lab.cluster.status import ClusterStatus
+from moot.lab.language.scenario import Scenario
+from moot.lab.language.spec import ClusterSpec
+from moot.lab.report.own_files import check_folder
+from moot.lab.runs import library
+from moot.lab.runs.real import copy_logs
+from moot.lab.runs.recipes import checks_of_recipes
+from moot.lab.runs.scenario_file import expect_named
+from moot.lab.runs.script import Judged, ScriptRun, expects_for_script
+
+ONLY_DEFAULTS: Final = "default"
+NO_VERDICT: Final = 2
+"""The exit code of an inconclusive run."""
+
+
+class Judging:
+    """Judges the run of a command. Create it before the cluster starts: it raises UsageError for a wrong option."""
+
+    def __init__(
+        self,
+        command: Sequence[str],
+        spec: ClusterSpec,
+        *,
+        checks: Sequence[str],
+        scenario: str | None,
+        report: Path | None,
+        verbose: bool,
+    ) -> None:
+        self._script = _script_in(command)
+        self._report = report
+        self._verbose = verbose
+        with usage_errors():
+            self._checks = _checks_for(library.file_name(Path(self._script).stem), spec, checks, scenario)
+            (self._file_name,) = library.run_names([(self._checks.name, "real", 0)])
+            if report is not None:
+                check_folder(report, [Trial(self._checks, 0)], [self._file_name], has_index=False)
+
+    def conclude(self, cluster: Cluster, ready: ClusterStatus, end: CommandEnd) -> int:
+        """Print the verdict, write the report, and return the exit code. `ready` is the status before the command."""
+        if end.code in (NOT_EXECUTABLE, NOT_FOUND):
+            echo(
+                f"moot: there is no verdict, because a command could not be started (exit code {end.code})", err=True
+            )
+            return end.code
+        code = end.code or (128 + end.interrupted_by if end.interrupted_by else 0)
+        try:
+            run = ScriptRun(self._checks, cluster, ready, lambda _, line: echo(line, err=True))
+            if end.interrupted_by or end.code - 128 in STOP_SIGNALS:
+                self._show(run.abort(f"{self._script} was interrupted"), cluster)
+                return code
+            verdict = self._show(self._decide(run, cluster), cluster)
+        except MootError as error:
+            for line in f"moot: {_describe_error(error, cluster)}".splitlines():
+                echo(line, err=True)
+            return code or NO_VERDICT
+        if code:
+            echo(f"{self._script} exited with {code}; the verdict covers only what it did until then", err=True)
+        return code or verdict
+
+    def _decide(self, run: ScriptRun, cluster: Cluster) -> Judged:
+        """After a signal, this shows what has happened so far, and raises KeyboardInterrupt."""
+        try:
+            with _interruptible():
+                return run.decide()
+        except KeyboardInterrupt:
+            self._show(run.abort("the run was interrupted before the checks could decide"), cluster)
+            raise
+        except MootError as error:
+            return run.abort(str(error))
+
+    def _show(self, judged: Judged, cluster: Cluster) -> int:
+        """Print a result, write its report, and return its exit code. Raises ConfigError."""
+        result = judged.result
+        with redirect_stdout(sys.stderr):  # standard output belongs to the command
+            print_result(result, is_first=True, is_only=True, verbose=self._verbose)
+            for remark in judged.remarks:
+                print_wrapped("note: ", printable(remark))
+            if self._report is not None:
+                for omission in judged.omissions:
+                    print_wrapped("note on the report's scenario: ", printable(omission))
+                result = replace(result, logs=copy_logs(cluster, self._report / "logs" / self._file_name))
+            return conclude([result], self._report, as_json=False)
+
+
+def _describe_error(error: MootError, cluster: Cluster) -> str:
+    """If the command has ended the cluster or replaced it, the error would only say that a request has failed."""
+    name = cluster.name
+    if name not in running_clusters():
+        state = describe_end(name)
+    elif cluster.has_exited:
+        state = f"cluster {name} was started again; it runs until `moot cluster down --name {name}`"
+    else:
+        return str(error)
+    return (
+        f"there is no verdict, because {state}\n"
+        "  The command must leave its cluster running. To restart all members, use `moot chaos restart all`."
+    )
+
+
+def _script_in(command: Sequence[str]) -> str:
+    """The file name after which a run is named: `runbook.sh` for `bash -e runbook.sh`. Arguments may be secrets."""
+    program, *arguments = command
+    operand = next((each for each in arguments if not each.startswith("-")), "")
+    is_interpreter = Path(program).name.rstrip("0123456789.") in ("sh", "bash", "dash", "ksh", "zsh", "python")
+    return Path(operand if is_interpreter and os.path.isfile(operand) else program).name
+
+
+def _checks_for(name: str, spec: ClusterSpec, checks: Sequence[str], source: str | None) -> Scenario:
+    """A scenario without steps that has the checks of both options. This runs the user's own. Raises ConfigError."""
+    given = Scenario(name=name)
+    if source is not None:
+        note_hidden_file(source)
+        given = library.scenario(source, import_checkers=True)
+        if given.steps or given.cluster not in (spec, Scenario(name=name).cluster):
+            echo(f"note: only the checks of {source} apply, not its cluster or its steps", err=True)
+    named = [expect_named(check) for check in checks if check != ONLY_DEFAULTS]
+    scenario = Scenario(
+        name=name, cluster=spec, expects=expects_for_script(given.expects, named), timeout=given.timeout
+    )
+    checks_of_recipes(scenario, import_checkers=True)
+    library.check_value_names(scenario)
+    return scenario
+
+
+@contextmanager
+def _interruptible() -> Iterator[None]:
+    """Let the signals in that `run_command` has left blocked."""
+    try:
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+        yield
+    finally:
+        signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)

@@ -1,0 +1,170 @@
+"""`moot cluster run --check`: the verdict on a script, its exit code, and its report."""
+
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from moot.cli.lab.cluster.judging import _script_in
+from moot.lab.cluster.discovery import running_clusters
+from moot.lab.language.scenario import Expect, Step
+from moot.lab.language.syntax import format_operation
+from moot.lab.runs import library
+from moot.lab.runs.script import expects_for_script
+from tests.cli.commands import moot
+from tests.support.processes import MOOT, TIMEOUT, Piped
+
+pytestmark = [pytest.mark.usefixtures("own_state_folder"), pytest.mark.macos]
+
+KILL_THIRD = """moot cluster status --json | python -c '
+import json, os, sys
+os.kill(json.load(sys.stdin)[0]["agents"][2]["pid"], 9)'
+"""
+OWN_CHECK = """
+from moot.lab import checker, failed
+
+@checker
+def complains(run, *, text):
+    return failed(text)
+"""
+
+
+@pytest.fixture(autouse=True)
+def _in_own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def command_for(script: str, options: str) -> list[str]:
+    Path("runbook.sh").write_text(script)
+    return [*MOOT, "cluster", "run", *options.split(), "--", "sh", "-e", "runbook.sh"]
+
+
+def judged(script: str, options: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(command_for(script, options), capture_output=True, text=True, timeout=TIMEOUT)
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ("--check quorom", "there is no check 'quorom'; did you mean quorum?"),
+        ("--check checks.py:complains", "needs the key `text`"),
+        ("--check goals-reached", "`moot cluster wait` exits with 1"),
+        ("--scenario missing.toml", "missing.toml: No such file"),
+        ("--report report", "--report needs a verdict; add --check"),
+        ("--verbose", "--verbose needs a verdict; add --check"),
+        ("--check default --report .", "that moot has not written, or that were edited: summary.md"),
+    ],
+)
+def test_a_wrong_option_is_refused_before_the_cluster_starts(
+    options: str, message: str, own_state_folder: Path
+) -> None:
+    Path("checks.py").write_text(OWN_CHECK)
+    Path("summary.md").write_text("my notes")
+    done = moot("cluster", "run", *options.split(), "--", "true")
+    assert (done.returncode, own_state_folder.exists()) == (2, False)
+    assert message in done.stderr
+
+
+def test_a_named_check_keeps_the_parameters_of_the_scenario_but_overrides_its_off() -> None:
+    stated = [Expect(check="quorum", parameters={"within": 5.0}), Expect(check="accuracy", off=True)]
+    named = [Expect(check=name) for name in ("quorum", "accuracy", "operations-succeed", "accuracy")]
+    assert expects_for_script(stated, named) == (stated[0], *named[1:3], Expect(check="goals-reached", off=True))
+
+
+@pytest.mark.parametrize(
+    ("command", "name"),
+    [("./roll.sh", "roll.sh"), ("/bin/bash -e roll.sh", "roll.sh"), ("sh -c secret", "sh"), ("cat roll.sh", "cat")],
+)
+def test_a_run_is_named_after_its_script(command: str, name: str) -> None:
+    Path("roll.sh").touch()
+    assert _script_in(command.split()) == name
+
+
+@pytest.mark.slow
+@pytest.mark.live
+def test_a_right_script_passes_with_remarks_on_its_signals_and_missed_waits() -> None:
+    script = f"""echo mine
+        moot cluster wait "2 failed" --timeout 0.1 || true
+        moot chaos call nothing || true
+        {KILL_THIRD}
+        moot cluster wait "3 failed"
+        moot cluster save saved.toml >&2
+        moot cluster save saved.jsonl >&2
+    """
+    done = judged(script, "--check quorum")
+    assert (done.returncode, done.stdout) == (0, "mine\n"), done.stderr
+    assert "PASSED runbook" in done.stderr
+    assert "note: moot-3 died of SIGKILL at " in done.stderr
+    assert "note: The wait for `moot-2 failed` timed out at " in done.stderr
+    assert "goals-reached" not in moot("lab", "judge", "saved.jsonl", "--verbose").stdout
+
+
+@pytest.mark.slow
+@pytest.mark.live
+def test_the_report_of_a_wrong_script_has_its_verdict_its_logs_and_a_scenario_that_repeats_it() -> None:
+    done = judged(f"{KILL_THIRD}\nmoot chaos cut 2", "--encrypt --check quorum --report report")
+    assert done.returncode == 1
+    assert "FAILED runbook (real, seed 0)\n  quorum: the majority was lost" in done.stderr
+    assert sorted(library.logs_beside(Path("report/runbook-real-0.jsonl"))) == ["moot-1", "moot-2", "moot-3"]
+    again = moot("lab", "judge", "report/runbook-real-0.jsonl")
+    assert (again.returncode, again.stdout in done.stderr) == (1, True)
+    steps = library.scenario("report/runbook-real-0.toml").steps
+    assert [format_operation(step.do[0]) for step in steps if isinstance(step, Step)] == ["kill moot-3", "cut moot-2"]
+    assert "quorum: the majority was lost" in moot("lab", "run", "report/runbook-real-0.toml", "--sim").stdout
+
+
+@pytest.mark.slow
+@pytest.mark.live
+def test_a_scenario_supplies_own_checks_and_a_failed_script_keeps_its_exit_code() -> None:
+    Path("checks.py").write_text(OWN_CHECK)
+    Path("checks.toml").write_text('name = "checks"\nexpect = [{check = "checks.py:complains", text = "too bad"}]')
+    done = judged("exit 7", "1 --scenario checks.toml")
+    assert done.returncode == 7
+    assert "FAILED runbook (real, seed 0)\n  complains: too bad" in done.stderr
+    assert done.stderr.endswith("runbook.sh exited with 7; the verdict covers only what it did until then\n")
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.parametrize(
+    ("script", "code", "reason"),
+    [
+        ("no-such-command", 127, "a command could not be started"),
+        ("moot cluster down", 2, "cluster moot has ended"),
+        ("moot cluster stop; moot cluster start", 2, "cluster moot was started again"),
+    ],
+)
+def test_a_script_that_cannot_be_judged_gets_the_reason(script: str, code: int, reason: str) -> None:
+    done = judged(script, "1 --check default")
+    assert done.returncode == code
+    assert f"moot: there is no verdict, because {reason}" in done.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.parametrize(
+    ("script", "line", "reason"),
+    [
+        ("trap 'exit 0' INT; echo began >&2; while sleep 0.1; do :; done", "began", "runbook.sh was interrupted"),
+        ("moot chaos kill 2,3", "observing", "the run was interrupted before the checks could decide"),
+    ],
+)
+def test_a_signal_ends_the_run_without_a_verdict_but_with_a_report(script: str, line: str, reason: str) -> None:
+    Path("checks.toml").write_text('name = "checks"\nexpect = [{check = "quorum", within = "5m"}]')
+    with Piped(*command_for(script, "--scenario checks.toml --report report")) as run:
+        assert any(each.startswith(line) for each in run.stderr)
+        code, errors = run.finish(signal.SIGINT)
+    assert (code, running_clusters()) == (128 + signal.SIGINT, [])
+    assert f"INCONCLUSIVE runbook (real, seed 0)\n  {reason}" in errors
+    assert moot("lab", "judge", "report/runbook-real-0.jsonl").returncode == 2
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("serf_binary", "user_namespaces")
+def test_a_right_script_passes_although_the_lab_cannot_see_its_requests() -> None:
+    script = 'moot chaos kill 3; moot cluster wait "3 failed"; serf force-leave moot-3; serf leave'
+    done = judged(script, "4 --program serf --check default")
+    assert done.returncode == 0, done.stderr
+    assert "which counts as the script's `leave`" in done.stderr
