@@ -68,17 +68,16 @@ class _Periods:
         self.latest: dict[str, Loss] = {}
         self._what = what
 
-    def follow(self, lacking: Iterable[Count], record: Record) -> list[Loss]:
-        """Begin a loss for each of these counts that has none. End all others, and return them."""
+    def follow(self, lacking: Iterable[Count], record: Record) -> None:
+        """Begin a loss for each of these counts that has none, and end all others."""
         counts = {count.oldest.agent: count for count in lacking}
-        ended = [loss for key, loss in self.latest.items() if loss.ended == inf and key not in counts]
-        for loss in ended:
-            loss.ended = record.at
+        for key, loss in self.latest.items():
+            if loss.ended == inf and key not in counts:
+                loss.ended = record.at
         for key, count in counts.items():
             if key not in self.latest or self.latest[key].ended < inf:
                 self.latest[key] = Loss(self._what, record, count)
                 self.all.append(self.latest[key])
-        return ended
 
 
 class Losses:
@@ -136,18 +135,26 @@ class Losses:
             starts = {count.servers[agent].began for agent in configuration.wiped & count.voters}
             if (previous := periods.latest.get(count.oldest.agent)) and previous.ended in starts:
                 previous.ended = inf
-        for loss in periods.follow(lacking, record):
-            if self._was_read_late(loss, record):
-                periods.all.remove(loss)
-        if isinstance(record, Command):
+        periods.follow(lacking, record)
+        if isinstance(record, Value) and record.name == PEERS:
+            self._withdraw_if_read_late(record)
+        elif isinstance(record, Command):
             for loss in takewhile(lambda each: each.began + RESOLUTION >= record.began, reversed(periods.all)):
                 loss.blame(record)
 
-    def _was_read_late(self, loss: Loss, end: Record) -> bool:
-        """Whether a loss has never happened, because a change of the voters may have come before it."""
-        if not (isinstance(end, Value) and end.name == PEERS):
-            return False
-        return end.at - loss.began < READING_POLLS * self._world.latest[end.agent].start.capabilities.interval
+    def _withdraw_if_read_late(self, read: Value) -> None:
+        """The voters may have changed before a loss that began just now. If that saves the majority, it was none."""
+        periods, count = self._majorities, self._configuration.count_of(read.agent)
+        if count is None or (loss := periods.latest.get(count.oldest.agent)) is None:
+            return
+        lag = READING_POLLS * count.servers[read.agent].start.capabilities.interval
+        if read.at - lag < loss.began and loss.ended < inf and count.voters != loss.count.voters:
+            promoted = {
+                each for each in count.connected - loss.count.voters if count.servers[each].began < loss.began
+            }
+            connected = (loss.count.connected & count.voters) | promoted
+            if count._replace(connected=connected).has_majority:
+                periods.all.remove(periods.latest.pop(count.oldest.agent))
 
     def _read_leader(self, value: Value) -> None:
         server = self._world.latest.get(value.agent)

@@ -71,6 +71,23 @@ RETURNED = [crash(10, "c"), *peers(20, "ab", "ab"), started(30, "c"), *peers(31,
             [peers(10, "abc", "ab"), crash(20, "b"), peers(25, "a", "a")], [(20, 25)], id="or comes too late"
         ),
         pytest.param(
+            [RETURNED, crash(40, "b"), started(40.05, "b"), peers(40.2, "a", "abc")],
+            [],
+            id="a promotion is read only after a quick restart",
+        ),
+        pytest.param(
+            [
+                RETURNED,
+                crash(40, "b"),
+                crash(40, "c"),
+                started(40.05, "b"),
+                started(40.05, "c"),
+                peers(40.2, "a", "abc"),
+            ],
+            [(40, 40.05)],
+            id="but would not have helped",
+        ),
+        pytest.param(
             [crash(10, "c"), started(11, "c", address="moved:1"), crash(20, "b")], [(20, inf)], id="an old address"
         ),
     ],
