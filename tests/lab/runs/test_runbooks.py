@@ -1,6 +1,9 @@
 """The runbooks in the guide run unchanged on every program."""
 
+import os
 import re
+import subprocess
+import sys
 from base64 import b64encode
 from pathlib import Path
 
@@ -45,6 +48,26 @@ def test_a_runbook_passes_on_real_programs(name: str, program: str) -> None:
         assert "3 members with the keyring [new]" in [verdict.summary for _, verdict in result.verdicts]
         history = "".join(result.history.dump())
         assert not any(b64encode(key_of(word)).decode() in history for word in ("old", "new"))
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.timeout(300)
+@pytest.mark.usefixtures("own_state_folder", "user_namespaces")
+@pytest.mark.parametrize(
+    ("gate", "code", "verdict"),
+    [("voters=3", 0, "PASSED replace (real, seed 0)"), ("agreed", 1, "after `restart moot-2`, 1 of 2 voters")],
+)
+def test_the_script_passes_on_consul_only_with_the_right_gate(gate: str, code: int, verdict: str, tmp_path) -> None:
+    require_tool("consul", "HashiCorp's consul")
+    (script,) = re.findall(r"```sh\n(#!.*?)```", GUIDE.read_text(), re.DOTALL)
+    (command,) = re.findall(r"^\$ (moot cluster run .*)", GUIDE.read_text(), re.MULTILINE)
+    (tmp_path / "replace.sh").write_text(script.replace("voters=3", gate, 1))
+    path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+    done = subprocess.run(
+        command.split(), cwd=tmp_path, env={**os.environ, "PATH": path}, capture_output=True, text=True, check=False
+    )
+    assert (done.returncode, verdict in done.stderr) == (code, True), done.stderr
 
 
 def test_the_wrong_runbook_gets_the_verdict_that_the_guide_shows() -> None:
