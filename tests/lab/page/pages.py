@@ -67,6 +67,18 @@ async def click(browser: Chromium, element: str) -> None:
     await browser.run(f"{element}.click()")
 
 
+async def click_with_mouse(browser: Chromium, element: str) -> None:
+    """Unlike `click`, this also gives the element the focus."""
+    await until(browser, element)
+    point = await browser.run(f"""
+        {element}.scrollIntoView({{ block: "nearest" }});
+        const box = {element}.getBoundingClientRect();
+        return [box.x + box.width / 2, box.y + box.height / 2];
+    """)
+    for kind in ("mousePressed", "mouseReleased"):
+        await browser.mouse(kind, point)
+
+
 async def text(browser: Chromium, selector: str) -> str:
     """The visible text of an element, with single spaces."""
     return " ".join(str(await browser.run(f"return document.querySelector('{selector}').innerText")).split())

@@ -8,14 +8,14 @@ import pytest
 
 from moot.lab.history.builds import Build
 from moot.lab.history.history import History
-from moot.lab.history.records import Record
+from moot.lab.history.records import Record, Value
 from moot.lab.page.recorded import RecordedRuns, find_histories
 from moot.lab.report.report import write_report
-from tests.lab.page.pages import button, click, recorded, served, shows, text, until
+from tests.lab.page.pages import button, click, click_with_mouse, recorded, served, shows, text, until
 from tests.lab.page.test_recorded import did
 from tests.lab.report.test_report import failed_run
 from tests.support.chromium import Chromium
-from tests.support.runs import crash, history, started
+from tests.support.runs import crash, history, saw, started
 
 pytestmark = pytest.mark.slow
 
@@ -93,3 +93,38 @@ async def test_the_past_is_complete_and_has_no_later_facts(browser: Chromium, tm
         assert "event e2 " not in await text(browser, "#news")
         await click(browser, button("Show 13 earlier sections"))
         await shows(browser, "#news", "event e2 ")
+
+
+async def test_space_freezes_the_page_instead_of_pressing_the_last_button_again(
+    browser: Chromium, tmp_path: Path
+) -> None:
+    run = history(crash(10, "c"), saw(11, "a", "c", "failed"), saw(11.004, "b", "c", "failed"))
+    async with recorded(browser, tmp_path, run=run):
+        await click_with_mouse(browser, button("Pool", "#tabs"))
+        await browser.key(" ")
+        assert await browser.run("return page.player.isPlaying")
+
+        for press in (click_with_mouse, press_with_enter):
+            await browser.run("page.toEnd()")
+            await press(browser, button("Replay slowly"))
+            await browser.run("page.player.speed /= 1000")  # however busy the machine is, the replay goes on
+            await browser.key(" ")
+            assert await browser.run("return [Boolean(page.player.replay), page.player.isPlaying]") == [True, False]
+
+        await browser.run(f"page.toEnd(); {button('Views', '#tabs')}.focus()")
+        await browser.key(" ")
+        assert await browser.run("return [page.tab, page.player.isPlaying]") == ["views", False]
+
+
+async def press_with_enter(browser: Chromium, element: str) -> None:
+    await browser.run(f"{element}.focus()")
+    await browser.key("Enter")
+
+
+async def test_the_tab_with_the_values_says_why_it_has_none(browser: Chromium, tmp_path: Path) -> None:
+    run = history(Value(2, "a", "term", "1"), crash(10, "a"), crash(20, "b"), crash(20, "c"))
+    async with recorded(browser, tmp_path, run=run):
+        await click(browser, button("Values", "#tabs"))
+        await shows(browser, "#value-list", "No member is running.")
+        await browser.run("page.seek(15)")
+        await shows(browser, "#value-list", "No running member reports values.")

@@ -8,6 +8,9 @@ const DIGITS_TIME = 700; // milliseconds; typing 1 and then 2 within this time s
 
 export function listen(page) {
   ignoreRepeats();
+  // A button that has kept the focus after a click would take the next Space for itself.
+  const blurButton = ({ detail: clicks, target }) => clicks && target.closest("button")?.blur();
+  window.addEventListener("click", blurButton, { capture: true });
   listenToDrags(page);
   listenToPool(page);
   listenToMatrix(page);
@@ -85,7 +88,7 @@ function press(page, { key, target, shiftKey }) {
     page.select(model.agents.at(next % model.agents.length), shiftKey);
   } else if (key === "Escape") page.select(null);
   else if (key === "?") page.showKeys();
-  else if (key === " " && !target.matches("button")) page.play();
+  else if (key === " " && (player.replay || !target.matches("button, summary"))) page.play();
   else if (key === "+" || key === "-") {
     player.changeSpeed(key === "+" ? 2 : 0.5);
     page.change();

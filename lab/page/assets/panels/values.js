@@ -52,7 +52,10 @@ export function valueList({ model, state, now, tab }) {
         </tr>`,
     );
   };
+  const hasValues = running.some((agent) => values.namesOf(agent).length);
+  const why = running.length ? "No running member reports values." : "No member is running.";
   return html`<h2>Values at ${clock(now)}</h2>
+    ${hasValues ? nothing : html`<p class="empty">${why}</p>`}
     <table>
       ${names.map((name) => html`<tbody>${lines(name)}</tbody>`)}
     </table>`;
