@@ -226,10 +226,10 @@ class Page {
     input.focus();
   }
 
-  async submit(input) {
+  submit(input) {
     const operation = input.value;
     input.value = ""; // at once, or a second Enter would run it again
-    if (operation.trim() && !(await this.run(operation))) input.value ||= operation;
+    if (operation.trim()) this.operations.run(operation, (rest) => (input.value ||= rest));
   }
 
   seek(time) {

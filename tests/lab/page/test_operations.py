@@ -74,6 +74,23 @@ async def test_repeats_and_cancelled_drags_run_nothing(browser: Chromium) -> Non
         assert browser.events(ERROR_EVENTS) == []
 
 
+async def test_only_the_operations_that_have_not_run_return_to_the_input_line(browser: Chromium) -> None:
+    line = "document.querySelector('#player input').value"
+    with run_cluster(size=2, name="d") as cluster:
+        await browser.open(cluster.page())
+        await shows(browser, ".verdict", "Both members agree")
+        await enter(browser, "add 1 and loss 1% 2 and kill 99 and pause 1")
+        await until(browser, line)
+        assert await browser.run(f"return {line}") == "kill 99 and pause 1"
+        await shows(browser, "#player .hint", "Already done: add 1 and loss 1% 2")
+        assert "99" in await text(browser, "#player .error")
+
+        for typed in ("kill  99 and add 1", "add 1 and kill"):  # nothing runs
+            await enter(browser, typed)
+            await until(browser, f"{line} === '{typed}' && !document.querySelector('#player .hint')")
+        assert await operations(browser, cluster) == ["add 1", "loss 1% d-2"]
+
+
 async def test_errors_appear_and_the_page_is_live_only_while_the_cluster_responds(browser: Chromium) -> None:
     with run_cluster(size=2, name="d") as cluster:
         await browser.open(cluster.page())
