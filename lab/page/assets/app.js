@@ -24,6 +24,7 @@ const ANNOUNCE_AFTER = 2000; // so that brief states are not read aloud
 const FETCH_INTERVAL = 1000;
 
 const part = (id) => document.getElementById(id);
+const addressOf = (run) => `?${new URLSearchParams({ run })}`;
 const canvas = (id) => part(id).querySelector("canvas");
 
 class Page {
@@ -39,11 +40,32 @@ class Page {
     this.isRequested = false;
   }
 
-  // Show a run. If it cannot be shown, an empty history with an `error` replaces the previous run.
-  async open(run = "") {
+  open(run) {
+    history.pushState(null, "", addressOf(run));
+    return this.followAddress();
+  }
+
+  // The address alone decides which run is shown, so that Back, Forward and a reload show what it says.
+  async followAddress() {
+    const run = new URLSearchParams(location.search).get("run") ?? "";
+    if (run !== this.wanted) this.loading = this.load(run);
+    await this.loading;
+    this.followLink(location);
+  }
+
+  // A link such as #t=4.5 leads to that time.
+  followLink({ hash }) {
+    if (!hash.startsWith("#t=")) return;
+    this.seek(Number(hash.slice(3)) || 0);
+    this.showTab("views");
+  }
+
+  // If a run cannot be shown, an empty history with an `error` replaces the previous run.
+  async load(run) {
     this.wanted = run;
     document.body.ariaBusy = "true";
-    if (run) history.replaceState(null, "", `?${new URLSearchParams({ run })}`); // for a reload
+    const choice = document.querySelector("header select");
+    if (choice) choice.value = run;
     try {
       const loaded = await this.source.load(run);
       if (run === this.wanted) this.show(loaded);
@@ -54,6 +76,10 @@ class Page {
 
   show({ header, records = [], logs = [] }) {
     this.header = header;
+    if (header.run && !this.wanted) {
+      this.wanted = header.run; // the server has chosen it, and may choose another next time
+      history.replaceState(null, "", addressOf(header.run) + location.hash);
+    }
     this.logs = logs; // the log lines of a recorded run, in time order
     this.model = new Model(header);
     this.model.add(records);
@@ -272,4 +298,5 @@ class Page {
 }
 
 const page = (window.page = new Page());
-page.open(new URLSearchParams(location.search).get("run") ?? "").then(() => listen(page));
+window.addEventListener("popstate", () => page.followAddress());
+page.followAddress().then(() => listen(page));

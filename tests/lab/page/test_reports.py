@@ -70,6 +70,27 @@ async def test_a_served_report_has_the_checks_of_its_own_run(browser: Chromium, 
         assert await text(browser, "#tabs") == "Views Pool"
 
 
+async def test_back_and_forward_show_the_run_and_the_time_of_the_address(browser: Chromium, tmp_path: Path) -> None:
+    async def arrives(run: str, now: int, fragment: str = "") -> None:
+        await until(browser, f"page.header.run === '{run}' && page.now === {now} && !page.isChanged")
+        shown = await browser.run("return [location.search + location.hash, document.querySelector('select').value]")
+        assert shown == [f"?run={run}{fragment}", run]
+
+    write_report([failed_run()], tmp_path)
+    (tmp_path / "other.jsonl").write_text("\n".join(history(end=70).dump()))
+    async with served(browser, RecordedRuns(find_histories(tmp_path)).handlers):
+        await click(browser, "document.querySelector('#verdicts a')")
+        await until(browser, "page.now === 40")
+        await choose(browser, "other")
+        await arrives("other", 70)
+        await browser.run("history.back()")
+        await arrives("by-hand-real-1", 40, "#t=40.000000")
+        await browser.run("history.forward()")
+        await arrives("other", 70)
+        await browser.run("history.go(-2)")
+        await arrives("by-hand-real-1", 10)
+
+
 @pytest.mark.parametrize("end", [100, 5000])
 async def test_the_timeline_zooms_back_out(browser: Chromium, tmp_path: Path, end: int) -> None:
     async with recorded(browser, tmp_path, run=history(end=end)):

@@ -23,14 +23,7 @@ export function listen(page) {
       if (event.key === "Escape") event.target.blur();
     } else if (press(page, event) || selectByNumber(page, event)) event.preventDefault();
   });
-  const followLink = ({ hash }) => {
-    if (!hash.startsWith("#t=")) return;
-    page.seek(Number(hash.slice(3)) || 0);
-    page.showTab("views");
-  };
-  window.addEventListener("hashchange", () => followLink(location));
-  document.addEventListener("click", ({ target }) => target.matches("#verdicts a") && followLink(target));
-  followLink(location);
+  document.addEventListener("click", ({ target }) => target.matches("#verdicts a") && page.followLink(target));
   const resized = new ResizeObserver(() => page.relayout());
   for (const picture of document.querySelectorAll(".picture")) resized.observe(picture);
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => {
