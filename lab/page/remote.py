@@ -74,7 +74,7 @@ class RemotePool:
         for address, listed in lists.items():
             self._admit(address, listed)
         self._names = [listed.observer for listed in lists.values()]
-        self.handlers = records_handlers(self._records, self._header)
+        self.handlers = records_handlers(self._records, self._header, is_remote=True)
         self._in_thread = partial(
             trio.to_thread.run_sync, abandon_on_cancel=True, limiter=trio.CapacityLimiter(math.inf)
         )

@@ -115,18 +115,25 @@ async def listen(page: Page, host: str = "127.0.0.1", port: int = 0) -> tuple[Ht
 
 
 def records_handlers(
-    records: RecentRecords, header: Callable[[], dict[str, object]], members: Callable[[], Sequence[str]] = tuple
+    records: RecentRecords,
+    header: Callable[[], dict[str, object]],
+    members: Callable[[], Sequence[str]] = tuple,
+    *,
+    is_remote: bool = False,
 ) -> dict[tuple[str, str], Handler]:
     """Build the `history` and `stream` handlers for a Page.
 
     `header` returns extra fields for the history's header, and `members` the names of a local cluster's members.
+    `is_remote` is as for `Commentary`.
     """
 
     async def history(_request: Request) -> Response:
         """Serve all records so far. The first line gives the position from which to stream newer ones."""
         so_far = records.history(members())
         fields = so_far.header() | header() | {"live": True, "now": records.now(), "position": records.position}
-        lines = await trio.to_thread.run_sync(lambda: [*map(encode_record, so_far.records), *notes_on(so_far)])
+        lines = await trio.to_thread.run_sync(
+            lambda: [*map(encode_record, so_far.records), *notes_on(so_far, is_remote=is_remote)]
+        )
         return Response("\n".join([json.dumps(fields), *lines]).encode(), LINES)
 
     async def stream(request: Request) -> Response:
@@ -135,7 +142,7 @@ def records_handlers(
 
         async def write(send: Send) -> None:
             sent = position
-            commentary = Commentary(members())
+            commentary = Commentary(members(), is_remote=is_remote)
             await trio.to_thread.run_sync(commentary.add, _in_order(records.until(sent)))  # the page has these
             while True:
                 with trio.move_on_after(CLOCK_INTERVAL):

@@ -151,3 +151,37 @@ async def test_two_agents_with_one_name_are_refused(browser: Chromium) -> None:
             await shows(browser, ".verdict", "The view of a")
             second.bodies = first.bodies  # now both addresses lead to one agent
             await until(browser, "!document.querySelector('.fault')")
+
+
+async def test_a_live_agent_that_is_out_of_reach_is_like_one_that_was_never_followed(browser: Chromium) -> None:
+    first, second, third = (Api(consul(name, "a", "b", "c")) for name in "abc")
+    async with (
+        serving(first) as one,
+        serving(second) as two,
+        serving(third) as three,
+        following(browser, *(f"http://{each.address}" for each in (one, two, three))),
+    ):
+        await shows(browser, ".verdict", "3 followed agents agree")
+        third.bodies = {}
+        await shows(browser, ".verdict", "2 followed agents agree")
+        assert await text(browser, ".verdict") == "✓ 2 followed agents agree 3 alive"
+        await browser.open(await browser.run("return location.href"))
+        await shows(browser, ".verdict", "2 followed agents agree")
+        second.bodies = consul("b", "a", "b")
+        await shows(browser, ".verdict", "The members disagree")
+        second.bodies = consul("c", "a", "b", "c")  # as when a client passes on the list of another server
+        await shows(browser, ".verdict", "2 followed agents agree")
+        assert await text(browser, ".verdict .mark") == "✓"
+
+
+async def test_a_client_that_switches_servers_keeps_the_tick(browser: Chromium) -> None:
+    with run_cluster(size=2, clients=1, name="far") as cluster:
+        *servers, client = cluster.status().agents
+        async with following(browser, client.url):
+            await shows(browser, ".verdict", "2 alive")
+            followed = await text(browser, ".verdict b")
+            old, new = sorted(servers, key=lambda server: server.member not in followed)
+            do(cluster, f"kill {old.name}")
+            await shows(browser, ".verdict", f"The view of {new.member}")
+            do(cluster, f"start {old.name}")
+            await until(browser, "/✓.*2 alive/s.test(document.querySelector('.verdict').innerText)")
