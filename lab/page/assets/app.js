@@ -4,7 +4,7 @@ import { PoolView } from "moot/draw/pool.js";
 import { TimelineView } from "moot/draw/timeline.js";
 import { listen } from "moot/input/input.js";
 import { Operations } from "moot/input/operations.js";
-import { fetchDetails, follow } from "moot/input/requests.js";
+import { fetchDetails, follow, followRuns } from "moot/input/requests.js";
 import { setting } from "moot/input/storage.js";
 import { render } from "moot/lit.js";
 import { Model } from "moot/model/model.js";
@@ -299,4 +299,7 @@ class Page {
 
 const page = (window.page = new Page());
 window.addEventListener("popstate", () => page.followAddress());
-page.followAddress().then(() => listen(page));
+page.followAddress().then(() => {
+  listen(page);
+  if (page.header.runs && !page.source.embedded) followRuns(page);
+});

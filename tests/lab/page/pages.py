@@ -1,6 +1,7 @@
 """Helpers for testing the live page."""
 
 import json
+import signal
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -11,6 +12,7 @@ from moot.lab.history.history import History
 from moot.lab.page.recorded import RecordedRuns
 from moot.lab.page.server import Handler, Page, listen
 from tests.support.chromium import Chromium
+from tests.support.processes import MOOT, Piped
 
 ERROR_EVENTS = {"Runtime.exceptionThrown", "Runtime.consoleAPICalled", "Log.entryAdded"}
 
@@ -37,6 +39,17 @@ async def served(browser: Chromium, handlers: Mapping[tuple[str, str], Handler])
         yield
         assert browser.events(ERROR_EVENTS) == []
         nursery.cancel_scope.cancel()
+
+
+@asynccontextmanager
+async def moot_ui(browser: Chromium, *arguments: str, warning: str = "") -> AsyncIterator[None]:
+    """Run `moot ui`, and open its page. It must print `warning`."""
+    with Piped(*MOOT, "ui", *arguments, "--json") as process:
+        await browser.open(json.loads(await trio.to_thread.run_sync(process.stdout.readline))["url"])
+        yield
+        code, errors = process.finish(signal.SIGINT)
+        assert code == 0
+        assert warning in errors
 
 
 async def until(browser: Chromium, condition: str) -> None:

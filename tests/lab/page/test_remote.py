@@ -1,9 +1,6 @@
 """The page of `moot ui --address` says what the followed agents report, and invents no outage."""
 
-import json
-import signal
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager
 
 import pytest
 import trio
@@ -12,7 +9,7 @@ from moot.http.messages import Response
 from tests.conftest import require_tool
 from tests.http.servers import serving
 from tests.http.test_inspection import CONSUL, ROW, Api
-from tests.lab.page.pages import shows, text, until
+from tests.lab.page.pages import moot_ui, shows, text, until
 from tests.support.agents import do, reach, run_cluster
 from tests.support.chromium import Chromium
 from tests.support.processes import MOOT, Piped
@@ -20,14 +17,8 @@ from tests.support.processes import MOOT, Piped
 pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
 
 
-@asynccontextmanager
-async def following(browser: Chromium, *urls: str, warning: str = "") -> AsyncIterator[None]:
-    with Piped(*MOOT, "ui", *(f"--address={url}" for url in urls), "--json") as process:
-        await browser.open(json.loads(await trio.to_thread.run_sync(process.stdout.readline))["url"])
-        yield
-        code, errors = process.finish(signal.SIGINT)
-        assert code == 0
-        assert warning in errors
+def following(browser: Chromium, *urls: str, warning: str = "") -> AbstractAsyncContextManager[None]:
+    return moot_ui(browser, *(f"--address={url}" for url in urls), warning=warning)
 
 
 async def test_an_agent_that_does_not_respond_is_not_an_outage(browser: Chromium) -> None:

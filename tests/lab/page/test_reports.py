@@ -11,7 +11,8 @@ from moot.lab.history.history import History
 from moot.lab.history.records import Record, Value
 from moot.lab.page.recorded import RecordedRuns, find_histories
 from moot.lab.report.report import write_report
-from tests.lab.page.pages import button, click, click_with_mouse, recorded, served, shows, text, until
+from tests.cli.commands import moot
+from tests.lab.page.pages import button, click, click_with_mouse, moot_ui, recorded, served, shows, text, until
 from tests.lab.page.test_recorded import did
 from tests.lab.report.test_report import failed_run
 from tests.support.chromium import Chromium
@@ -89,6 +90,34 @@ async def test_back_and_forward_show_the_run_and_the_time_of_the_address(browser
         await arrives("other", 70)
         await browser.run("history.go(-2)")
         await arrives("by-hand-real-1", 10)
+
+
+async def test_the_choice_of_runs_follows_the_folder(browser: Chromium, tmp_path: Path) -> None:
+    offered = "[...document.querySelectorAll('select option')].map(({ value }) => value).join()"
+    (tmp_path / "old.jsonl").write_text("\n".join(history(names="ab").dump()))
+    async with moot_ui(browser, str(tmp_path)):
+        await shows(browser, ".verdict", "Both members agree")
+        (tmp_path / "foreign.jsonl").write_text("{}\n")
+        write_report([failed_run()], tmp_path)
+        await until(browser, f"{offered} === 'by-hand-real-1,old'")
+        assert await browser.run("return document.querySelector('select').value") == "old"
+        await browser.open(await browser.run("return location.href"))
+        await shows(browser, ".verdict", "Both members agree")
+        await choose(browser, "by-hand-real-1")
+        await shows(browser, ".headline", "Failed")
+        (tmp_path / "old.jsonl").rename(tmp_path / "renamed.jsonl")
+        await until(browser, f"{offered} === 'by-hand-real-1,renamed'")
+
+
+async def test_a_page_of_a_report_stands_for_its_histories(browser: Chromium, tmp_path: Path) -> None:
+    index = write_report([failed_run(), failed_run()], tmp_path)
+    page = tmp_path / "by-hand-real-1-again-1.html"
+    for file, runs in ((page, [page.stem]), (index, [page.stem, "by-hand-real-1"])):
+        async with moot_ui(browser, str(file)):
+            await shows(browser, ".headline", "Failed")
+            assert await browser.run("return page.header.runs") == runs
+    page.with_suffix(".jsonl").unlink()
+    assert f"there is no {page.stem}.jsonl beside {page}; open the page itself" in moot("ui", str(page)).stderr
 
 
 @pytest.mark.parametrize("end", [100, 5000])

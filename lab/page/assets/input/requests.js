@@ -1,4 +1,4 @@
-// The requests of a live page. `ask` and `follow` show their errors.
+// The requests of a served page. `ask` and `follow` show their errors.
 import { download } from "moot/input/storage.js";
 import { NO_RESPONSE } from "moot/model/source.js";
 import { UNKNOWN } from "moot/model/state.js";
@@ -7,6 +7,7 @@ const LOG_MAX = 20_000; // characters
 const QUIET = 0.5; // seconds without records, after which late ones are sorted in
 const REORDER_MAX = 50_000; // records; more would take too long to sort
 const SILENCE_MAX = 5000; // milliseconds; the server sends its time once a second
+const RUNS_INTERVAL = 2000; // milliseconds
 const READING_TIME = 3000; // milliseconds for which a failed request is shown, even if the server responds again
 
 // Add new records to the page as they arrive. The page is live only while it hears from the server.
@@ -43,6 +44,17 @@ export async function follow(page) {
   } catch (error) {
     onSilence();
     page.showError(error.message);
+  }
+}
+
+// Keep the choice of recorded runs up to date. The displayed run needs no server, so errors are not shown.
+export async function followRuns(page) {
+  for (;;) {
+    await new Promise((resolve) => setTimeout(resolve, RUNS_INTERVAL));
+    const runs = document.hidden ? null : await page.source.text("runs").then(JSON.parse, () => null);
+    if (!runs || runs.join("/") === page.header.runs.join("/")) continue;
+    page.header.runs = runs;
+    page.change();
   }
 }
 
