@@ -117,7 +117,7 @@ async def test_a_list_that_acls_may_have_filtered_gets_no_tick(browser: Chromium
         api.bodies = consul("a", "a")
         await until(browser, "document.querySelector('.mark.good') && !document.querySelector('.fault')")
         api.bodies = consul("a", "a") | {"/v1/agent/self": Response(status=403)}
-        await shows(browser, ".faults", "agent:read")
+        await shows(browser, ".faults code", "agent:read")
         assert await text(browser, ".verdict .mark") == "…"
 
 
@@ -136,7 +136,7 @@ async def test_two_agents_with_one_name_are_refused(browser: Chromium) -> None:
             first.bodies = {}
             await shows(browser, "#news", "a has stopped responding")
             second.bodies = consul("a", "a", port=2)
-            await shows(browser, ".faults", "both named a")
+            await shows(browser, ".faults", "both named a; follow each with its own moot ui")
             await shows(browser, ".verdict", "No followed agent responds")
             first.bodies = consul("a", "a", port=3)  # it has returned with another gossip address
             await shows(browser, ".verdict", "The view of a")

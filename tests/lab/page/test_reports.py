@@ -5,16 +5,19 @@ import shutil
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from moot.lab.history.builds import Build
 from moot.lab.history.history import History
-from moot.lab.history.records import Record, Value
+from moot.lab.history.records import Command, Record, Value
+from moot.lab.language.scenario import Expect
+from moot.lab.language.syntax import parse_operation
 from moot.lab.page.recorded import RecordedRuns, find_histories
 from moot.lab.report.report import write_report
 from tests.cli.commands import moot
 from tests.lab.page.pages import button, click, click_with_mouse, moot_ui, recorded, served, shows, text, until
 from tests.lab.page.test_recorded import did
-from tests.lab.report.test_report import failed_run
+from tests.lab.report.test_report import failed_run, ran
 from tests.support.chromium import Chromium
 from tests.support.runs import crash, history, saw, started
 
@@ -178,3 +181,18 @@ async def test_the_tab_with_the_values_says_why_it_has_none(browser: Chromium, t
         await shows(browser, "#value-list", "No member is running.")
         await browser.run("page.seek(15)")
         await shows(browser, "#value-list", "No running member reports values.")
+
+
+async def test_commands_in_messages_are_code_and_other_backticks_stay(browser: Chromium, tmp_path: Path) -> None:
+    refused = Command(5, parse_operation("start a"), error="try `restart a`")
+    result = ran(history(refused), Expect(check="detection"))
+    result = replace(result, scenario=replace(result.scenario, description="Like `kill 3`."), omitted=("no `cut`",))
+    await browser.open(write_report([result, result], tmp_path).as_uri())
+    assert "`" not in await text(browser, "body")
+    await browser.open((tmp_path / "by-hand-real-1.html").as_uri())
+    await shows(browser, "#news .error code", "restart a")
+    await shows(browser, "#verdicts", "Add a step such as kill 3")
+    assert "`" not in await browser.run("return document.querySelector('main').outerHTML")
+
+    await browser.open(write_report([replace(ran(history()), error="no member named a`b")], tmp_path).as_uri())
+    await shows(browser, ".headline", "a`b")

@@ -265,7 +265,7 @@ def test_the_verdict_is_plain_text_with_links_to_the_times(tmp_path: Path) -> No
     ]
     assert '<a href="#t=40.000000">0:40.0</a> b listed c as alive for at least 90s after it crashed' in verdicts
     assert "<small>within 30s</small>" in verdicts
-    assert "and &lt;b&gt;no&lt;/b&gt; `more`" in verdicts
+    assert "and &lt;b&gt;no&lt;/b&gt; <code>more</code>" in verdicts
 
 
 @pytest.mark.linux

@@ -1,5 +1,5 @@
 // The "What happened" panel. Each section shows an operation and the changes that it caused, the newest first.
-import { badge } from "moot/panels/controls.js";
+import { badge, withCode } from "moot/panels/controls.js";
 import { saveScenario } from "moot/input/requests.js";
 import { html, nothing } from "moot/lit.js";
 import { currentSections, listingsAt } from "moot/model/sections.js";
@@ -108,7 +108,7 @@ function directNote({ is_direct: isDirect, operation }) {
 }
 
 function outcome({ error, reply, display }) {
-  if (error) return html`<small class="error">${printable(error)}</small>`;
+  if (error) return html`<small class="error">${withCode(printable(error))}</small>`;
   const why = reply?.responses === 0 ? ": no member handles this query, or the responses came too late" : "";
   return reply ? html`<small>${printable(display.reply)}${why}</small>` : nothing;
 }

@@ -3,15 +3,22 @@ import { html } from "moot/lit.js";
 import { SYMBOLS } from "moot/draw/paint.js";
 import { STATUSES } from "moot/model/state.js";
 
+const CODE = /`([^`]+)`/g;
+
 // A label with its shortcut key underlined.
 export function underlined(label, key) {
   const index = label.toLowerCase().indexOf(key);
   return !key || index < 0 ? label : html`${label.slice(0, index)}<u>${label[index]}</u>${label.slice(index + 1)}`;
 }
 
-// Advice and headlines mark commands with backticks.
+// All messages of moot mark commands with backticks. A backtick without a partner is text.
 export function withCode(sentence) {
-  return sentence.split("`").map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
+  return sentence.split(CODE).map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
+}
+
+// A tooltip cannot have markup, so its commands get quotes.
+export function tooltip(sentence) {
+  return sentence.replace(CODE, '"$1"');
 }
 
 // The shell command that runs an operation.
@@ -55,7 +62,8 @@ function numbersOrNames(selector) {
 // A button that runs an operation. Alt-click copies the operation to the input line instead.
 export function operationButton(page, { label, operation, key = "", enabled = true, main = false, hint }) {
   const unsupported = page.details[page.selected.at(-1)]?.unsupported?.[operation.split(" ")[0]];
-  const title = unsupported ?? (enabled ? undefined : hint) ?? `${commandFor(operation)}${key && `   (${key})`}`;
+  const reason = unsupported && tooltip(unsupported);
+  const title = reason ?? (enabled ? undefined : hint) ?? `${commandFor(operation)}${key && `   (${key})`}`;
   const click = (event) => (event.altKey ? page.edit(operation) : page.run(operation));
   const edit = (event) => {
     event.preventDefault();

@@ -3,7 +3,7 @@ import { clock, describeListing, printable, programWithVersion, shortText } from
 import { KEYS, actionsFor } from "moot/input/actions.js";
 import { html, nothing, render } from "moot/lit.js";
 import { DOWN, NONE, STATUSES, UNKNOWN } from "moot/model/state.js";
-import { operationButton, underlined, withCode } from "moot/panels/controls.js";
+import { operationButton, tooltip, underlined, withCode } from "moot/panels/controls.js";
 import { legend } from "moot/panels/legend.js";
 import { logPanel } from "moot/panels/logs.js";
 import { memberPanel } from "moot/panels/member.js";
@@ -63,7 +63,7 @@ function statusLine(page) {
       ${offer && page.can("process") && page.player.isAtEnd ? operationButton(page, offer) : nothing}
     </p>
     <div class="faults">
-      ${notices(page).map((text) => html`<span class="fault error" role="alert">${printable(text)}</span>`)}
+      ${notices(page).map((text) => html`<span class="fault error" role="alert">${message(text)}</span>`)}
       ${state.faults.map((fault) => activeFault(page, fault))}
       ${state.faults.length > 1 && page.can("faults") ? clearAll : nothing}
       ${page.can("agents") ? operationButton(page, { label: "Add a member", operation: "add 1", key: "a" }) : nothing}
@@ -225,7 +225,7 @@ function inputLine(page) {
       />
     </form>
     <datalist id="verbs">${Object.entries(VERBS).map(option)}</datalist>
-    <button class="button" ?disabled=${undo === undefined} title=${undo ?? ""} @click=${() => operations.undoLast()}>
+    <button class="button" ?disabled=${!undo} title=${tooltip(undo ?? "")} @click=${() => operations.undoLast()}>
       ${underlined("Undo", "u")}
     </button>`;
 }
