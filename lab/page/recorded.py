@@ -56,7 +56,7 @@ def _read(file: Path) -> tuple[dict[str, object], list[str]]:
     with open_text(file) as lines:
         first, *records = filter(None, map(str.strip, lines))
     header = json.loads(first) | {"verdicts": verdicts_in(file.with_suffix(".html"), first)}
-    return header, [*records, *notes_on(history), *log_records(history, logs_beside(file))]
+    return header, [*records, *notes_on(history), *log_records(history, logs_beside(file, history))]
 
 
 def source_of(path: Path) -> Path:

@@ -17,7 +17,7 @@ from moot.lab.report.report import write_report
 from tests.cli.commands import moot
 from tests.lab.page.pages import button, click, click_with_mouse, moot_ui, recorded, served, shows, text, until
 from tests.lab.page.test_recorded import did
-from tests.lab.report.test_report import failed_run, ran
+from tests.lab.report.test_report import failed_run, ran, with_logs
 from tests.support.chromium import Chromium
 from tests.support.runs import crash, history, saw, started
 
@@ -196,3 +196,30 @@ async def test_commands_in_messages_are_code_and_other_backticks_stay(browser: C
 
     await browser.open(write_report([replace(ran(history()), error="no member named a`b")], tmp_path).as_uri())
     await shows(browser, ".headline", "a`b")
+
+
+async def test_a_run_shows_only_its_own_logs(browser: Chromium, tmp_path: Path) -> None:
+    async def logged() -> list[str]:
+        await until(browser, "page.state")
+        return list(await browser.run("return page.logs.map(({ agent, text }) => `${agent}: ${text}`)"))
+
+    folder, elsewhere = tmp_path / "report", tmp_path / "elsewhere"
+    file = folder / "by-hand-real-1.jsonl"
+    write_report([with_logs(failed_run(), folder, a="first", b="first", d="first", notes="mine")], folder)
+    run = ran(history(started(5, "added")))
+    write_report([with_logs(run, folder, a="second", added="second")], folder)  # b has logged nothing this time
+    own = ["a: second", "added: second"]
+    async with served(browser, RecordedRuns([file]).handlers):
+        assert await logged() == own
+    assert moot("lab", "judge", str(file), "--report", str(tmp_path / "judged")).returncode == 0
+    await browser.open((tmp_path / "judged" / "by-hand-real-1.html").as_uri())
+    assert await logged() == own
+
+    write_report([with_logs(run, elsewhere, a="third", added="second")], folder)  # as `moot lab judge` does
+    async with served(browser, RecordedRuns([file]).handlers):
+        assert await logged() == ["added: second"]
+
+    file.write_text("\n".join(history(names="ab").dump()))  # earlier releases did not list the logs
+    async with served(browser, RecordedRuns([file]).handlers):
+        assert await logged() == ["a: second", "b: first"]
+    assert len(list(folder.rglob("*.log"))) == 5
