@@ -1,7 +1,9 @@
 """Recorded runs for the live page: their histories, their checks, and their agents' logs."""
 
 import json
+import os
 from collections.abc import Callable, Container, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import trio
@@ -52,11 +54,21 @@ class RecordedRuns:
 
 def _read(file: Path) -> tuple[dict[str, object], list[str]]:
     """A run's header, with the checks from its report, and the other lines for the page. Raises ConfigError."""
-    history = history_of(file)
+    try:
+        history = history_of(file)
+    except ConfigError as error:
+        raise ConfigError(f"{error}; the history is cut off" if _ends_within_record(file) else str(error)) from None
     with open_text(file) as lines:
         first, *records = filter(None, map(str.strip, lines))
     header = json.loads(first) | {"verdicts": verdicts_in(file.with_suffix(".html"), first)}
     return header, [*records, *notes_on(history), *log_records(history, logs_beside(file, history))]
+
+
+def _ends_within_record(file: Path) -> bool:
+    with suppress(OSError), file.open("rb") as opened:
+        opened.seek(-1, os.SEEK_END)
+        return opened.read() not in (b"\n", b"}")
+    return False
 
 
 def source_of(path: Path) -> Path:

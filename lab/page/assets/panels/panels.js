@@ -72,8 +72,9 @@ function statusLine(page) {
 }
 
 // What the page cannot see at the moment. It cannot tell a server that has ended from a broken connection.
-function notices({ header, player }) {
-  if (!header.live || player.live) return [...(header.silent ?? []), ...(header.partial ?? [])];
+function notices({ header, model, player }) {
+  if (!header.live) return model.unfinished ? [model.unfinished] : [];
+  if (player.live) return [...(header.silent ?? []), ...(header.partial ?? [])];
   const cause = header.remote ? "moot ui has stopped" : "The cluster has ended";
   return [`${cause}, or does not respond. This is the last known state.`];
 }
