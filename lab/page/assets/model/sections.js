@@ -1,7 +1,7 @@
 // The sections of "What happened": each has a cause, and rows with the changes that it has led to.
 import { FRESH } from "moot/model/news.js";
-import { ALIVE, LEAVING, NONE, lastBefore } from "moot/model/state.js";
-import { Triggers } from "moot/model/triggers.js";
+import { ALIVE, FAILED, LEAVING, NONE, lastBefore } from "moot/model/state.js";
+import { ROUNDING, Triggers } from "moot/model/triggers.js";
 
 const TIME_SHARE = 0.2; // of the page's time, at most
 const MERGE_WINDOW = 60; // seconds; after a longer gap, the same change gets a new row
@@ -27,11 +27,12 @@ export function currentSections(model) {
 export function sectionsOf(model) {
   const triggers = new Triggers(model);
   const byCause = new Map(triggers.causes.map((cause) => [cause, { began: cause.began, cause, rows: [] }]));
-  const starts = triggers.causes.map(({ began }) => ({ at: began })).sort((a, b) => a.at - b.at);
+  const starts = triggers.causes.map((cause) => ({ at: cause.began, cause })).sort((a, b) => a.at - b.at);
+  const latestCause = (at) => starts[lastBefore(starts, at + ROUNDING)]?.cause;
   const unexplained = new Map(); // by the index of the last cause before them
   const changes = [...model.news.changes, ...unseenRefutations(model), ...valueChanges(model)];
-  for (const change of changes.sort((a, b) => a.at - b.at)) {
-    const cause = triggers.causeOf(change);
+  for (const change of [...lossChanges(model), ...changes].sort((a, b) => a.at - b.at)) {
+    const cause = change.kind === "loss" ? latestCause(change.at) : triggers.causeOf(change);
     const period = lastBefore(starts, change.at);
     if (!cause && !unexplained.has(period)) unexplained.set(period, { began: change.at, rows: [] });
     addChange(cause ? byCause.get(cause) : unexplained.get(period), change, model.isRemote);
@@ -102,6 +103,16 @@ function valueChanges({ values, leaders: elections }) {
   return [...leaders, ...others.map(asChange)];
 }
 
+// The beginning and the end of each time without a majority or a leader. As in the text timeline, each has its own
+// row, and follows the latest operation.
+function lossChanges({ losses }) {
+  const changes = losses.flatMap(({ began, beginning, ended, end }) => [
+    { kind: "loss", at: began, code: FAILED, value: beginning },
+    { kind: "loss", at: ended, code: ALIVE, value: end },
+  ]);
+  return changes.filter(({ at }) => at < Infinity);
+}
+
 // How a change reads. "learned" is an agent that joins a pool and gets to know the members that it already has.
 function wordingOf({ kind, code, before, subject }, cause) {
   if (kind !== "status") return kind;
@@ -116,7 +127,7 @@ function addChange({ cause, rows }, change, isRemote) {
   const wording = wordingOf(change, cause);
   const news = { wording, code, name, value, ltime };
   const isSame = (row) => Object.keys(news).every((key) => row[key] === news[key]);
-  let row = wording === "leader" ? undefined : rows.findLast(isSame);
+  let row = ["leader", "loss"].includes(wording) ? undefined : rows.findLast(isSame);
   const isRepeat = isRemote && row?.changes.some((each) => each.observer === observer && each.subject === subject);
   if (!row || isRepeat || at - row.last > MERGE_WINDOW) {
     row = { ...news, payload, began: at, subjects: new Set(), observers: new Set(), changes: [] };

@@ -3,7 +3,7 @@
 // A trigger has a time, `at`, and a `cause`. The cause is the command that it was part of. Without a command, it is
 // the trigger's own process change or fault, or the start of the cluster. Each cause is the title of one section.
 
-const ROUNDING = 1e-5; // seconds; times in a history are rounded
+export const ROUNDING = 1e-5; // seconds; times in a history are rounded
 const COMMAND_SLACK = 0.25; // seconds by which the records of a command's effects can lie outside the command
 
 export class Triggers {

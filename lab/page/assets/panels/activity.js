@@ -120,9 +120,12 @@ function newsRow(page, row, cause) {
   const replay = html`<button class="link" @click=${() => page.replay(row.began, row.last)}>
     ${lasted < SLOW_MOTION_MAX ? "Replay slowly" : "Replay"}
   </button>`;
-  const details = [describeReach(row, now), describeDelay(row, cause, now)].filter(Boolean).join(", ");
-  return html`<div class="row ${row.began > now ? "later" : ""}">
-    <span></span>${badge(row.wording === "refuted" ? ALIVE : row.code)}
+  const isLoss = row.wording === "loss"; // its text has a duration already
+  const delay = describeDelay(row, isLoss ? undefined : cause, now);
+  const details = [describeReach(row, now), delay].filter(Boolean).join(", ");
+  const symbol = isLoss ? (row.code === ALIVE ? "✓" : "✗") : undefined;
+  return html`<div class="row ${isLoss ? "loss" : ""} ${row.began > now ? "later" : ""}">
+    <span></span>${badge(row.wording === "refuted" ? ALIVE : row.code, symbol)}
     <p>${describeNews(model, row, now)} <small>${details} ${canReplay ? replay : nothing}</small></p>
   </div>`;
 }
@@ -152,6 +155,7 @@ function describeNews(model, row, now) {
   if (wording === "event") {
     return html`event ${printable(name)} ${payload && html`<code>${printable(payload)}</code>`}`;
   }
+  if (wording === "loss") return html`<b>${printable(value)}</b>`;
   if (wording === "leader") {
     const [leader] = subjects;
     return leader === undefined ? "no majority names a running leader" : `${model.label(leader)} is the leader`;

@@ -80,6 +80,6 @@ export function operationButton(page, { label, operation, key = "", enabled = tr
   </button>`;
 }
 
-export function badge(code) {
-  return html`<b class="badge ${STATUSES[code] || "event"}" aria-hidden="true">${SYMBOLS[code] || "!"}</b>`;
+export function badge(code, symbol = SYMBOLS[code] || "!") {
+  return html`<b class="badge ${STATUSES[code] || "event"}" aria-hidden="true">${symbol}</b>`;
 }

@@ -1,0 +1,54 @@
+"""The times without a majority or a leader, in the form that the page draws. `Losses` finds them."""
+
+from collections.abc import Sequence
+from math import inf
+
+from msgspec import Struct
+
+from moot.lab.history.records import HttpProbe, Life, LifeEvent, Record, Sample, Value
+from moot.lab.language.selectors import LEADER
+from moot.lab.world.raft.losses import Loss, Losses, Lost
+
+
+class Period(Struct, frozen=True):
+    """A `Loss`, with the words for its two ends. `ended` is None while it lasts. Times are in seconds."""
+
+    what: Lost
+    began: float
+    beginning: str
+    ended: float | None = None
+    end: str = ""
+
+    @classmethod
+    def of(cls, loss: Loss) -> Period:
+        start = loss.what, round(loss.began, 6), loss.describe_beginning()
+        return cls(*start, round(loss.ended, 6), loss.describe_end()) if loss.ended < inf else cls(*start)
+
+
+class LossPeriods:
+    """Follows a history. Like the text timeline, it has periods only if members report lists and a leader."""
+
+    def __init__(self, names: Sequence[str]) -> None:
+        self._losses = Losses(names)
+        self._has_lists = self._has_leaders = False
+        self._waiting: list[Record] = []
+        """The records so far, until both are true. Most large pools thus never pay for counting votes."""
+
+    def add(self, record: Record) -> None:
+        self._has_lists |= _starts_observer(record)
+        self._has_leaders |= isinstance(record, Value) and record.name == LEADER
+        if self._has_lists and self._has_leaders:
+            for each in (*self._waiting, record):
+                self._losses.apply(each)
+            self._waiting.clear()
+        elif not isinstance(record, Sample | HttpProbe):
+            self._waiting.append(record)
+
+    def so_far(self) -> list[Period]:
+        return [Period.of(loss) for loss in (*self._losses.majorities, *self._losses.leaders)]
+
+
+def _starts_observer(record: Record) -> bool:
+    if not isinstance(record, Life) or record.what is not LifeEvent.STARTED:
+        return False
+    return record.capabilities.has_list and not record.is_client
