@@ -55,31 +55,31 @@ async def test_the_command_has_the_options_that_the_scenario_lacks(browser: Chro
 @pytest.mark.parametrize("scenario", [TOO_SLOW, NO_MAJORITY], ids=["checks", "steps"])
 async def test_a_run_that_fails_fast_says_so(browser: Chromium, tmp_path: Path, scenario: str) -> None:
     await open_report(browser, tmp_path, scenario)
-    await shows(browser, ".faults", "The run ended early, because a check had failed. --no-fail-fast")
+    await shows(browser, ".unfinished", "The run ended early, because a check had failed. --no-fail-fast")
     assert (await text(browser, "#verdicts dl")).endswith("--seed 1")
 
 
 async def test_a_history_says_why_its_run_is_unfinished(browser: Chromium, tmp_path: Path) -> None:
     whole = history()
     ends = {
-        "cut": ([], "The history is cut off"),
-        "aborted": ([Ended(100, "the cluster died\nits log")], "The run ended early: the cluster died ?"),
-        "late": ([Ended(100, is_cut_short=True)], "The run reached its timeout before"),
+        "cut": ([], "The history is cut off: the end of the run is missing."),
+        "aborted": ([Ended(100, "the cluster died\nits log")], "The run ended early: the cluster died"),
+        "late": ([Ended(100, is_cut_short=True)], "The run reached its timeout before all checks could decide."),
     }
     runs = {name: replace(whole, records=[*whole.records[:-1], *end]) for name, (end, _) in ends.items()}
     async with recorded(browser, tmp_path, whole=whole, **runs):
-        assert await text(browser, ".faults") == "?"
+        assert await browser.run("return document.querySelector('.unfinished')") is None
         for name, (_, expected) in ends.items():
             await choose(browser, name)
             await until(browser, f"page.header.run === '{name}' && !page.isChanged")
-            assert (await text(browser, ".faults")).startswith(expected)
+            assert await text(browser, ".unfinished") == expected
 
 
 async def test_a_report_whose_history_was_cut_later_says_so(browser: Chromium, tmp_path: Path) -> None:
     file = write_report([ran(history())], tmp_path).with_suffix(".jsonl")
     file.write_text("".join(file.read_text().splitlines(keepends=True)[:-1]))
     async with served(browser, RecordedRuns([file]).handlers):
-        await shows(browser, ".faults", "The history is cut off")
+        await shows(browser, ".unfinished", "The history is cut off")
         file.write_text(file.read_text()[:-9])
         await browser.open(await browser.run("return location.href"))
         await shows(browser, ".verdict", "not JSON; the history is cut off")

@@ -68,13 +68,13 @@ function statusLine(page) {
       ${state.faults.length > 1 && page.can("faults") ? clearAll : nothing}
       ${page.can("agents") ? operationButton(page, { label: "Add a member", operation: "add 1", key: "a" }) : nothing}
       <button class="button" aria-label="Shortcuts" title="Shortcuts   (?)" @click=${() => page.showKeys()}>?</button>
-    </div>`;
+    </div>
+    ${model.unfinished ? html`<p class="unfinished error">${message(model.unfinished)}</p>` : nothing}`;
 }
 
 // What the page cannot see at the moment. It cannot tell a server that has ended from a broken connection.
-function notices({ header, model, player }) {
-  if (!header.live) return model.unfinished ? [model.unfinished] : [];
-  if (player.live) return [...(header.silent ?? []), ...(header.partial ?? [])];
+function notices({ header, player }) {
+  if (!header.live || player.live) return [...(header.silent ?? []), ...(header.partial ?? [])];
   const cause = header.remote ? "moot ui has stopped" : "The cluster has ended";
   return [`${cause}, or does not respond. This is the last known state.`];
 }
