@@ -2,6 +2,7 @@
 import { MatrixView } from "moot/draw/matrix.js";
 import { PoolView } from "moot/draw/pool.js";
 import { TimelineView } from "moot/draw/timeline.js";
+import { addressOf, followAddress } from "moot/input/address.js";
 import { listen } from "moot/input/input.js";
 import { Operations } from "moot/input/operations.js";
 import { fetchDetails, follow, followRuns } from "moot/input/requests.js";
@@ -24,7 +25,6 @@ const ANNOUNCE_AFTER = 2000; // so that brief states are not read aloud
 const FETCH_INTERVAL = 1000;
 
 const part = (id) => document.getElementById(id);
-const addressOf = (run) => `?${new URLSearchParams({ run })}`;
 const canvas = (id) => part(id).querySelector("canvas");
 
 class Page {
@@ -42,22 +42,7 @@ class Page {
 
   open(run) {
     history.pushState(null, "", addressOf(run));
-    return this.followAddress();
-  }
-
-  // The address alone decides which run is shown, so that Back, Forward and a reload show what it says.
-  async followAddress() {
-    const run = new URLSearchParams(location.search).get("run") ?? "";
-    if (run !== this.wanted) this.loading = this.load(run);
-    await this.loading;
-    this.followLink(location);
-  }
-
-  // A link such as #t=4.5 leads to that time.
-  followLink({ hash }) {
-    if (!hash.startsWith("#t=")) return;
-    this.seek(Number(hash.slice(3)) || 0);
-    this.showTab("views");
+    return followAddress(this);
   }
 
   // If a run cannot be shown, an empty history with an `error` replaces the previous run.
@@ -298,8 +283,8 @@ class Page {
 }
 
 const page = (window.page = new Page());
-window.addEventListener("popstate", () => page.followAddress());
-page.followAddress().then(() => {
+window.addEventListener("popstate", () => followAddress(page));
+followAddress(page).then(() => {
   listen(page);
   if (page.header.runs && !page.source.embedded) followRuns(page);
 });

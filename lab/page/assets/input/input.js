@@ -1,5 +1,6 @@
 // Pointer and keyboard.
 import { actionsFor } from "moot/input/actions.js";
+import { followLink } from "moot/input/address.js";
 import { listenToDrags } from "moot/input/drag.js";
 import { pointOf, resetColours } from "moot/draw/paint.js";
 
@@ -23,7 +24,7 @@ export function listen(page) {
       if (event.key === "Escape") event.target.blur();
     } else if (press(page, event) || selectByNumber(page, event)) event.preventDefault();
   });
-  document.addEventListener("click", ({ target }) => target.matches("#verdicts a") && page.followLink(target));
+  document.addEventListener("click", ({ target }) => target.matches("#verdicts a") && followLink(page, target));
   const resized = new ResizeObserver(() => page.relayout());
   for (const picture of document.querySelectorAll(".picture")) resized.observe(picture);
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => {

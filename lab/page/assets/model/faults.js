@@ -39,3 +39,8 @@ function separation(model, fault) {
   const [source, to] = endsOf(model, fault).map((end) => new Set(end ?? model.agents));
   return (one, other) => (source.has(one) && to.has(other)) || (source.has(other) && to.has(one));
 }
+
+// A fault from its first or last record. Both give the same `key`.
+export function faultOf({ operation, display }) {
+  return { operation, display, key: JSON.stringify(operation) };
+}

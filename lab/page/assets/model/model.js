@@ -1,6 +1,6 @@
 // Model: reads a history, and provides the pool's state at any time and the timeline's data.
 // It judges nothing. Agreement, leaders, losses and causes come from the notes of lab/page/commentary.py.
-import { isPartition, sidesOf } from "moot/model/faults.js";
+import { faultOf, isPartition, sidesOf } from "moot/model/faults.js";
 import { News } from "moot/model/news.js";
 import { ALIVE, DOWN, PoolState, RUNNING, codeOf, lastBefore } from "moot/model/state.js";
 import { Values } from "moot/model/values.js";
@@ -289,11 +289,6 @@ export class Model {
   named(names = []) {
     return names.filter((name) => this.numbers.has(name)).map((name) => this.numbers.get(name));
   }
-}
-
-// A fault from its first or last record. Both give the same `key`.
-function faultOf({ operation, display }) {
-  return { operation, display, key: JSON.stringify(operation) };
 }
 
 // The key by which notes refer to a line; see `Change` in commentary.py.

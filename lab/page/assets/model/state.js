@@ -47,7 +47,7 @@ export class PoolState {
     this.viewless = new Uint8Array(this.capacity); // by agent: 1 if its program reveals no view
     this.incarnations = new Float64Array(this.capacity);
     this.counts = new Uint16Array(this.capacity * 6); // by subject and status: number of running observers
-    this.faults = []; // active faults; see `faultOf` in model.js
+    this.faults = []; // active faults; see `faultOf` in faults.js
   }
 
   copy() {
