@@ -115,7 +115,8 @@ class ScriptRun:
         remarks += map(_about_missed_wait, self._cluster.missed_waits())
         omitted = omissions(self._cluster.status(), result.history)
         scenario = replace(result.scenario, description=" ".join(["Recorded from a script.", *remarks, *omitted]))
-        return Judged(replace(result, scenario=scenario, history=with_versions(result.history)), remarks, omitted)
+        history = replace(with_versions(result.history), no_fail_fast=True)  # a failure does not stop a script
+        return Judged(replace(result, scenario=scenario, history=history), remarks, omitted)
 
 
 def _is_in_progress(status: ClusterStatus) -> bool:

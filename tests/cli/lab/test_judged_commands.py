@@ -106,7 +106,8 @@ def test_the_report_of_a_wrong_script_has_its_verdict_its_logs_and_a_scenario_th
     done = judged(f"{KILL_THIRD}\nmoot chaos cut 2", "--encrypt --check quorum --report report")
     assert done.returncode == 1
     assert "FAILED runbook (real, seed 0)\n  quorum: the majority was lost" in done.stderr
-    assert sorted(library.logs_beside(Path("report/runbook-real-0.jsonl"))) == ["moot-1", "moot-2", "moot-3"]
+    assert sorted(library.judge_file(Path("report/runbook-real-0.jsonl")).logs) == ["moot-1", "moot-2", "moot-3"]
+    assert "--seed 0 --no-fail-fast" in Path("report/summary.md").read_text()
     again = moot("lab", "judge", "report/runbook-real-0.jsonl")
     assert (again.returncode, again.stdout in done.stderr) == (1, True)
     steps = library.scenario("report/runbook-real-0.toml").steps
