@@ -8,7 +8,7 @@ latency, so that scheduling delays on a busy machine have little effect.
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from statistics import median, quantiles
-from typing import Final, TypeAlias
+from typing import Final
 
 import click
 
@@ -30,7 +30,7 @@ HEADER: Final = (
     "| --- | --- | ---: | ---: | ---: | ---: | ---: |"
 )
 NAMES: Final = sorted(path.stem for path in SCENARIOS.glob("*.toml"))
-Timings: TypeAlias = dict[str, list[float]]
+type Timings = dict[str, list[float]]
 """Durations in seconds, by the name of the measurement."""
 
 

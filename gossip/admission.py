@@ -12,7 +12,7 @@ This module performs no I/O. A driver runs an `Exchange` for each stream that th
 """
 
 from collections.abc import Callable, Collection, Generator, Iterable
-from typing import Final, NamedTuple, TypeAlias, cast
+from typing import Final, NamedTuple, cast
 
 from moot.gossip.address import Address
 from moot.gossip.join_failure import FailureKind, JoinFailure, Refusal
@@ -33,7 +33,7 @@ class Request(NamedTuple):
     label: bytes
 
 
-Steps: TypeAlias = Generator[Request, StreamResult, StreamResult]
+type Steps = Generator[Request, StreamResult, StreamResult]
 """Yields requests, receives the result of each, and returns the result for the core."""
 
 

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from math import inf
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import click
 from msgspec import Struct
@@ -75,7 +75,7 @@ class Arrow(Struct, frozen=True):
     arrives: bool
 
 
-Row: TypeAlias = Arrow | Event
+type Row = Arrow | Event
 
 
 class _Selection:

@@ -47,7 +47,7 @@ class SnapshotNote(Struct, frozen=True):
     text: str
 
 
-NodeEvent: TypeAlias = Event | EventsLost | SnapshotNote | PeerUnreadable | StreamRefused
+type NodeEvent = Event | EventsLost | SnapshotNote | PeerUnreadable | StreamRefused
 """All events that subscribers can receive."""
 
 

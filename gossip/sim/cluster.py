@@ -4,7 +4,7 @@ import enum
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from random import Random
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -50,7 +50,7 @@ class Exited(Struct, frozen=True):
     cause: ExitCause
 
 
-SimEvent: TypeAlias = Event | Exited
+type SimEvent = Event | Exited
 
 
 class VirtualPool:

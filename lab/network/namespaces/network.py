@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from subprocess import CompletedProcess
-from typing import Final, TypeAlias
+from typing import Final
 
 import trio
 from msgspec.structs import replace
@@ -45,7 +45,7 @@ from moot.lab.processes.fork_server import Execute
 from moot.lab.processes.isolation import can_mount_proc
 from moot.lab.processes.mounts import with_link_targets
 
-NetworkRecord: TypeAlias = Sample | Carried | Overload
+type NetworkRecord = Sample | Carried | Overload
 
 ATTACKER: Final = "the attacker"
 """The name of the host that floods come from. No agent can have it."""
