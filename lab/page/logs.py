@@ -36,8 +36,6 @@ NEARBY: Final = 3.0
 """Lines within this many seconds belong to a moment. Views are polled, and some logs have only whole seconds."""
 NEARBY_MAX: Final = 10
 """How many lines are quoted on each side of a moment."""
-RUN_SLACK: Final = 1.0
-"""By how many seconds a stamp from a run may lie outside it. Some logs have only whole seconds."""
 STAMP_WITHIN: Final = 80
 """A time that comes after this many characters is part of the message."""
 ZONE_STEP: Final = 15 * 60
@@ -115,16 +113,7 @@ def lines_around(moment: float, agent: str, path: Path, history: History) -> lis
     return lines[max(0, middle - NEARBY_MAX) : middle + NEARBY_MAX]
 
 
-def _read(agent: str, path: Path, history: History) -> list[LogLine]:
-    """The lines of a log. There are none if most have stamps, and these show that it is from another run."""
-    lines = list(_lines_in(agent, path, history))
-    times = [line.at for line in lines if line.has_stamp]
-    end = history.records[-1].at if history.records else 0.0
-    is_foreign = 2 * len(times) > len(lines) and not any(-RUN_SLACK <= at <= end + RUN_SLACK for at in times)
-    return [] if is_foreign else lines
-
-
-def _lines_in(agent: str, path: Path, history: History) -> Iterator[LogLine]:
+def _read(agent: str, path: Path, history: History) -> Iterator[LogLine]:
     log = read_newest(path, 0, LOG_MAX)
     lines = log.data.splitlines()
     start, end = _lifetime(history, agent)

@@ -50,13 +50,3 @@ def test_another_date_in_a_log_does_not_shift_it(tmp_path: Path) -> None:
 @pytest.mark.parametrize("times", [[500, 520], [-1200, 1, 20]], ids=["quiet at first", "built just before"])
 def test_a_log_need_not_begin_with_the_start(tmp_path: Path, hours: float, times: list[int]) -> None:
     assert times_of(history(end=900), tmp_path, lines(SERF, hours, *times)) == times
-
-
-@pytest.mark.parametrize("hours", [0, 3])
-@pytest.mark.parametrize("times", [[-30, -2], [110, 150]], ids=["earlier", "later"])
-def test_the_log_of_another_run_is_left_out(tmp_path: Path, hours: float, times: list[int]) -> None:
-    assert times_of(history(), tmp_path, [*lines(SERF, hours, *times), "no time"]) == []
-
-
-def test_a_date_alone_does_not_make_a_log_that_of_another_run(tmp_path: Path) -> None:
-    assert len(times_of(history(), tmp_path, ["built 2020-01-01 10:00:00", "listening", "ready"])) == 3
