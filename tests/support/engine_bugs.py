@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from moot.gossip.messages.member import Member, SwimStatus
 from moot.gossip.messages.serf import JoinIntent, LeaveIntent, SerfPushPull, UserEvent
+from moot.gossip.messages.swim import Alive
 from moot.gossip.serf.events import MemberChange, UserEventReceived
 from moot.gossip.serf.lamport import RecentMessages
 from moot.gossip.serf.members import MemberStatus, SerfMember
@@ -128,6 +129,20 @@ def crash_taken_for_leave(
     change(self, kind, member, *more)
 
 
+@replaces(Membership, "choose_failed")
+def only_first_failed_reconnected(choose: Callable[..., SerfMember | None], self: Membership) -> SerfMember | None:
+    return choose(self) and self._table[next(iter(self._table.failed))]
+
+
+@replaces(MemberStates, "_accept_alive")
+def tags_of_suspect_lost(
+    accept: Callable[..., None], self: MemberStates, now: float, known: Member | None, message: Alive, is_news: bool
+) -> None:
+    if known is not None and known.status is SwimStatus.SUSPECT:
+        known = replace(known, meta=message.member.meta)  # so no update is reported
+    accept(self, now, known, message, is_news)
+
+
 old_news_believed = skip(HiddenMembers, "must_answer", False)
 
 ENGINE_BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
@@ -142,6 +157,7 @@ ENGINE_BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
     "no push/pull": (skip(PushPullSync, "on_tick"), "udp-cut", ("delivery",)),
     "push/pull ignores left members": (push_pull_ignores_the_left, "missed-force-leave", ("left-stays-left",)),
     "no reconnects": (skip(Membership, "choose_failed"), "partition-heals", ("convergence",)),
+    "only the first failed member reconnected": (only_first_failed_reconnected, "dead-then-split", ("convergence",)),
     "prunes forgotten": (skip(PrunedMembers, "add"), "zombie-after-prune", ("prune-removes-dead",)),
     "older leave intent accepted": (older_leave_intent_accepted, "late-intents", ("convergence",)),
     "equal leave intent accepted": (equal_leave_intent_accepted, "leave-twice", ("traffic-settles",)),
@@ -149,5 +165,6 @@ ENGINE_BUGS: dict[str, tuple[Plant, str, Sequence[str]]] = {
     "event delivered twice": (event_delivered_twice, "udp-cut", ("delivery",)),
     "event lost": (event_lost, "tcp-cut", ("delivery",)),
     "new tags ignored": (new_tags_ignored, "changing-tags", ("goals-reached",)),
+    "tags of a suspect lost": (tags_of_suspect_lost, "tags-under-suspicion", ("goals-reached",)),
     "new address never accepted": (skip(AddressChanges, "on_claim"), "replaced-pod", ("goals-reached",)),
 }
