@@ -10,6 +10,7 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 from bench.peer import machine
@@ -47,7 +48,7 @@ def start(plan: Plan) -> Iterator[Row]:
 
 
 def cluster(plan: Plan) -> Iterator[Row]:
-    """Compare `moot cluster up` with starting the same number of serf agents."""
+    """Compare `moot cluster up` with starting and joining serf agents, until each responds with all members."""
     size = plan.size or 100
     spec = local_spec(size=size, profile="lan", pool="nomad")
     times, memory = [], []
@@ -56,28 +57,26 @@ def cluster(plan: Plan) -> Iterator[Row]:
             began = time.monotonic()
             moot.start_agents()
             agents = moot.status().agents
-            # Check in parallel that the agents respond, before they become busy joining.
             with ThreadPoolExecutor(size) as threads:
-                list(threads.map(_await_answer, agents))
+                list(threads.map(partial(_await_members, size), agents))
             seconds = time.monotonic() - began
             moot.wait(Agreed(), 120.0)
             plan.poller.sleep(5.0)
             mib = statistics.mean(machine.memory_mib(agent.pid) for agent in agents)
         with MeasuredPool(plan.poller, ["serf"] * size) as serf:
-            serf.join()
+            times.append((seconds, serf.start_seconds + serf.join()))
             plan.poller.sleep(2.0)
-            times.append((seconds, serf.start_seconds))
             memory.append((mib, serf.memory_mib()))
     yield Row(f"all respond, {size}, s", times)
     yield Row(f"memory per agent, {size}, MiB", memory)
 
 
-def _await_answer(agent: ClusterAgent) -> None:
+def _await_members(size: int, agent: ClusterAgent) -> None:
     client = ApiClient(agent.url, timeout=30.0)
     while True:
         with contextlib.suppress(ApiError):
-            client.agent()
-            return
+            if client.agent().members.get("alive") == size:
+                return
         time.sleep(0.02)
 
 

@@ -44,6 +44,27 @@ def _join_times(
     return [[measure(programs) for programs in pools] for _ in range(plan.repeats)]
 
 
+def grow(plan: Plan) -> Iterator[Row]:
+    """Measure convergence when the agents join in groups of eight, and the CPU time of all of them.
+
+    Serf's gossip often misses a member, so further rows let each of its agents join twice.
+    """
+    size = plan.size or 100
+
+    def measure(programs: Sequence[str], passes: int) -> tuple[float, float]:
+        with MeasuredPool(plan.poller, programs) as pool:
+            cpu_before, began = pool.cpu_seconds(), time.monotonic()
+            pool.grow(passes)
+            seconds = pool.time_to_agree(began, JOIN_TIMEOUT)
+            return seconds, pool.cpu_seconds() - cpu_before if seconds < math.inf else math.inf
+
+    moot, serf = pool_programs(size)
+    runs = [(measure(moot, 1), measure(serf, 1), measure(serf, 2)) for _ in range(plan.repeats)]
+    for column, remark in (1, ""), (2, "Serf joins twice, "):
+        for index, title in enumerate(("all agree", "CPU")):
+            yield Row(f"{title}, {remark}lan, {size}, s", [(run[0][index], run[column][index]) for run in runs])
+
+
 def event(plan: Plan) -> Iterator[Row]:
     """Measure the latency of user events and queries sent from random agents."""
     size = plan.size or 100
@@ -213,4 +234,4 @@ def _pause_repeatedly(pool: MeasuredPool, paused: float, running: float) -> tupl
     return pool.count_logged(FAILED, healthy) - failures, pool.count_logged(SUSPECTED, healthy) - suspicions, recovery
 
 
-BENCHMARKS = (join, event, undelivered, kill, vanish, leave, mixed, pause)
+BENCHMARKS = (join, grow, event, undelivered, kill, vanish, leave, mixed, pause)

@@ -121,13 +121,19 @@ class MeasuredPool(ExitStack):
         request = {"Existing": [f"{self.agents[0].host}:{GOSSIP_PORT}"], "Replay": False}
         return [agent.rpc.call("join", request) for agent in agents]
 
-    def join(self) -> None:
-        """Join the agents into one pool. Raises TimeoutError if their views do not converge."""
-        for _ in range(2):  # the second join tells each agent about any members that gossip failed to announce
+    def grow(self, passes: int) -> None:
+        """Have all other agents join the first, a few at a time, and `passes` times in all."""
+        for _ in range(passes):
             for first in range(1, len(self.agents), CONCURRENT_JOINS):
                 self.poller.wait_for(self.request_joins(self.agents[first : first + CONCURRENT_JOINS]))
-        if math.isinf(self.time_to_agree(time.monotonic(), JOIN_TIMEOUT)):
+
+    def join(self) -> float:
+        """Join the agents into one pool, and return the seconds until all agree. Raises TimeoutError."""
+        began = time.monotonic()
+        self.grow(passes=2)  # the second join tells each agent about any members that gossip failed to announce
+        if math.isinf(seconds := self.time_to_agree(began, JOIN_TIMEOUT)):
             raise TimeoutError(f"{len(self.agents)} agents did not agree within {JOIN_TIMEOUT:g} s")
+        return seconds
 
     def follow_events(self) -> None:
         """Record user events in `arrivals`, by payload."""
