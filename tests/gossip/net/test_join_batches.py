@@ -69,6 +69,7 @@ async def test_simultaneous_joins_end_with_the_last_one_and_get_the_full_table(a
     refused = PushPull(True, [member("old", versions=bytes((1, 1, 1, 1, 1, 1)))], push_pull())
     *replies, error = await Seed().join_together([join_of("a"), join_of("b"), join_of("c"), refused], apart=0.125)
     assert [listed(reply) for reply in replies] == [{"me", "a", "b", "c"}] * 3
+    assert [set(reply.state.status_ltimes) for reply in replies] == [{"me"}] * 3  # so each knows that it is new
     assert isinstance(error, ErrorReply)
     assert trio.current_time() == 0.5
 

@@ -234,3 +234,30 @@ def test_only_members_that_can_reach_the_host_learn_of_a_crash() -> None:
     cluster.crash("n5")
     cluster.run_for(3.0)
     assert {name for _, name, _ in cluster.events_of(CrashProven)} <= {"n3", "n4"}
+
+
+def grown(size: int, seed: int) -> VirtualPool:
+    pool = VirtualPool(size, seed=seed)
+    for name in pool.names:
+        pool.start(name, [] if name == "n0" else ["n0"])
+        pool.run_for(0.3)
+    return pool
+
+
+def test_a_pool_grows_without_join_intents() -> None:
+    pool = grown(5, seed=1)
+    assert pool.all_see(dict.fromkeys(pool.names, "alive"))
+    assert {pool.serf(name).membership.clock.time for name in pool.names} == {1}
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_restart_through_a_peer_that_has_missed_the_force_leave_overrules_it_at_once(seed: int) -> None:
+    pool = grown(5, seed)
+    pool.run_for(10)
+    pool.crash("n2", host_down=True)
+    pool.faults.partition(["n0"])
+    pool.force_leave("n0", "n2")
+    pool.run_for(1.5)
+    pool.faults.heal()
+    pool.start("n2", ["n1"])
+    assert pool.run_until(lambda: pool.all_see({"n2": "alive"}), 60) < 3
