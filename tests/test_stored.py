@@ -22,10 +22,12 @@ from moot.lab.runs.scenario_file import dump
 from tests.cli.commands import moot
 
 STORED = Path(__file__).parent / "fixtures" / "stored"
-RELEASES = ["0.11.4", "0.12.0"]
+RELEASES = ["0.11.4", "0.12.0", "0.13.0"]
 """0.12.0 added the number of a cluster folder's format, and the seal on a report's scenario."""
 FINDING = "0.11.4/finding/running-as-leaving-after-missed-force-leave"
 REPORT = "report/slow-detection-simulator-1"
+CONSUL = "0.13.0/consul/replace-server-real-1"
+"""Its recipe had no `raft_peers` yet, so the voters are computed."""
 SLOW = "as alive for 4.588s after it crashed (limit: 1s)"
 
 
@@ -54,6 +56,7 @@ def change(file, **fields):
     [
         *[(f"{name}/saved.jsonl", "passed", "checks passed") for name in RELEASES],
         *[(f"{name}/{REPORT}.jsonl", "failed", SLOW) for name in RELEASES],
+        (f"{CONSUL}.jsonl", "passed", "checks passed: quorum"),
         (f"{FINDING}-real-7.jsonl", "failed", "moot-1 listed moot-2 as leaving for at least 154.344s"),
     ],
 )
@@ -69,7 +72,12 @@ def test_a_history_keeps_its_records_and_its_verdict(history, outcome, reason):
 
 
 @pytest.mark.parametrize(
-    "name", [*(f"{name}/{stem}.toml" for name in RELEASES for stem in ("saved", REPORT)), f"{FINDING}.toml"]
+    "name",
+    [
+        *(f"{name}/{stem}.toml" for name in RELEASES for stem in ("saved", REPORT)),
+        f"{FINDING}.toml",
+        f"{CONSUL}.toml",
+    ],
 )
 def test_a_scenario_keeps_all_its_keys(name):
     file = STORED / name
@@ -85,8 +93,9 @@ def test_a_report_shows_its_checks_and_can_be_written_again(release, tmp_path):
     assert "as alive for 4.588s" in (report / "junit.xml").read_text()
 
 
-def test_a_sealed_scenario_counts_as_unedited():
-    assert not is_edited(STORED / "0.12.0" / f"{REPORT}.toml")
+@pytest.mark.parametrize("name", RELEASES[1:])
+def test_a_sealed_scenario_counts_as_unedited(name):
+    assert not is_edited(STORED / name / f"{REPORT}.toml")
 
 
 def test_an_agents_data_directory_keeps_its_id_keys_and_members():
