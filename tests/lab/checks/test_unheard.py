@@ -117,9 +117,9 @@ def test_a_healthy_pool_passes_a_partition_that_changes() -> None:
     """4 reaches 1-3 after they have dropped 5-7. It must suspect those alone, and Lifeguard has slowed it."""
     steps = do("partition 1-3 4 5-7", after=2), do("partition 1-4", after=14), do("heal", after=53)
     scenario = scenario_of(*steps, size=7, profile="lan")
-    assert run(scenario, 11).as_expected
+    assert run(scenario, 53).as_expected
     named = replace(scenario, expects=(Expect(check="detection"),))
-    assert run(named, 11).outcome is RunOutcome.FAILED, "choose a seed with which that takes more than 45 s"
+    assert run(named, 53).outcome is RunOutcome.FAILED, "choose a seed with which that takes more than 45 s"
 
 
 @pytest.mark.parametrize("name", ["firewall-reload", "old-claims"])
