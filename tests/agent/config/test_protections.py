@@ -145,7 +145,15 @@ def test_a_users_own_variable_is_ignored(name: str) -> None:
 def test_the_value_tells_a_users_own_key_from_a_gossip_key(name: str) -> None:
     for own in ("certs/key.pem", "/tls/server.key", "/etc/serf/tls.pem", "-----BEGIN PRIVATE KEY-----\nMC4C"):
         assert not loaded(**{name: own}).server.encrypt
-    for gossip in (KEY, "/run/secrets/gossip", "/run/secrets/gossip.key", "local.keyring"):
+    for gossip in (
+        KEY,
+        "/run/secrets/gossip",
+        "/run/secrets/gossip.key",
+        "local.keyring",
+        "/etc/moot/encrypt.key",
+        "moot.key",
+        "my-secret",
+    ):
         with pytest.raises(ConfigError, match="did you mean MOOT_ENCRYPT"):
             loaded(**{name: gossip})
 
