@@ -68,6 +68,13 @@ def test_a_rate_that_gossip_keeps_up_with_is_accepted(size: int) -> None:
     pool.run_until(lambda: fewest_received(pool) == 650, 120, step=5)
 
 
+@pytest.mark.slow
+def test_a_rate_that_the_peers_relay_is_accepted() -> None:
+    pool = running(12)
+    assert send(pool, 1000, size=5, pause=1 / 60) == 1000
+    pool.run_until(lambda: fewest_received(pool) == 1000, 120, step=5)
+
+
 def test_a_rate_that_push_pulls_keep_up_with_is_accepted() -> None:
     pool = running(2, swim=replace(LAN, push_pull_interval=5))
     assert send(pool, 900, size=450, pause=1 / 60) == 900
