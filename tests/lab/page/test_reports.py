@@ -95,6 +95,18 @@ async def test_back_and_forward_show_the_run_and_the_time_of_the_address(browser
         await arrives("by-hand-real-1", 10)
 
 
+async def test_a_tab_forgets_the_run_of_an_earlier_server(browser: Chromium, tmp_path: Path) -> None:
+    async with recorded(browser, tmp_path, only=history(names="ab")):
+        await shows(browser, ".verdict", "Both members agree")
+        token = await browser.run("""
+            const token = sessionStorage.getItem("token");
+            sessionStorage.setItem("token", "0".repeat(32));
+            return token;
+        """)
+        await browser.open(await browser.run("return location.origin") + f"/?run=earlier#{token}")
+        await shows(browser, ".verdict", "Both members agree")
+
+
 async def test_the_choice_of_runs_follows_the_folder(browser: Chromium, tmp_path: Path) -> None:
     offered = "[...document.querySelectorAll('select option')].map(({ value }) => value).join()"
     (tmp_path / "old.jsonl").write_text("\n".join(history(names="ab").dump()))

@@ -10,8 +10,10 @@ export class Source {
     // A new cluster's URL differs only after the #, so the browser would not reload the page by itself.
     window.addEventListener("hashchange", () => TOKEN.test(location.hash) && location.reload());
     if (!TOKEN.test(location.hash)) return;
-    sessionStorage.setItem("token", location.hash.slice(1));
-    history.replaceState(null, "", location.pathname + location.search); // hide the token
+    const token = location.hash.slice(1);
+    const isOtherServer = (sessionStorage.getItem("token") ?? token) !== token; // its runs have other names
+    sessionStorage.setItem("token", token);
+    history.replaceState(null, "", location.pathname + (isOtherServer ? "" : location.search)); // hide the token
   }
 
   // The header of the history, and its records.
