@@ -27,7 +27,9 @@ class ComputedVoters:
         self._configuration = configuration
         self._promotion = promotion
         self._due: dict[str, float] = {}
-        """When each server without a vote gets one, if it stays in touch with a majority."""
+        """When each server without a vote gets one, if a majority keeps listing it as alive."""
+        self._out_of_reach: set[str] = set()
+        """The agents that no leader could reach when it last looked. They get no vote, even if it is due."""
         self._renewed: set[str] = set()
         """The agents that have lost their files, and with them their ids. A leader takes them for new servers."""
         self._removed: set[Process] = set()
@@ -53,19 +55,25 @@ class ComputedVoters:
     def promote(self, until: float) -> None:
         """Admit the servers that are due by a time, unless they report that they have no vote."""
         for server in [self._world.latest[agent] for agent, due in self._due.items() if due <= until]:
-            if all(vote.text == "true" for vote in server.values.get(VOTER, [])[-1:]):
+            has_vote = all(vote.text == "true" for vote in server.values.get(VOTER, [])[-1:])
+            if has_vote and server.agent not in self._out_of_reach:
                 self._configuration.admit(server)
                 del self._due[server.agent]
 
     def unsettled(self, count: Count) -> list[str]:
         """The servers on which a leader may have to act, even if no list has changed."""
-        return sorted(count.servers.keys() - (count.connected - self._renewed))
+        moved = {agent for agent in count.connected if self._configuration.has_moved(count.servers[agent])}
+        return sorted(count.servers.keys() - (count.connected - self._renewed - moved))
 
     def reconcile(self, count: Count, agents: Iterable[str], at: float) -> None:
         """With a majority, remove each of these servers if it is gone, or prepare a vote for it if it is alive."""
         for agent in agents:
-            due = self._due.pop(agent, None)
-            if count.has_majority and self._reconcile(count, server := count.servers[agent]):
+            server, due = count.servers[agent], self._due.pop(agent, None)
+            if server.is_awake and count.connected - self._configuration.links.cuts(agent).either_way:
+                self._out_of_reach.discard(agent)
+            else:
+                self._out_of_reach.add(agent)
+            if count.has_majority and self._reconcile(count, server):
                 self._due[agent] = at + self._time_to_vote(server) if due is None else due
 
     def _reconcile(self, count: Count, server: Process) -> bool:
@@ -73,16 +81,19 @@ class ComputedVoters:
         agent, configuration = server.agent, self._configuration
         observers = islice((each for each in count.servers if each in count.connected and each != agent), LISTS_MAX)
         statuses, half = Counter(self._status(each, server) for each in observers), min(count.size, LISTS_MAX) / 2
-        is_in_reach = server.is_awake and count.connected.isdisjoint(configuration.links.cuts(agent).either_way)
-        is_alive = is_in_reach and statuses[Status.ALIVE] > half
+        is_alive = server.exit is None and statuses[Status.ALIVE] > half
         # a voter that has restarted may never have heard of the server
         is_gone = statuses[Status.LEFT] > 0 and statuses[Status.LEFT] + statuses[Status.NONE] > half
-        is_new = (is_alive and configuration.has_moved(server)) or (is_in_reach and agent in self._renewed)
+        has_others = any(configuration.address_of(each) is not None for each in count.voters - {agent})
+        has_moved = configuration.has_moved(server) and (is_alive or not has_others)
+        is_new = (has_moved or agent in self._renewed) and agent not in self._out_of_reach
         if is_new:
             self._renewed.discard(agent)
             configuration.set_wiped(agent, False)
-        if (is_gone or is_new) and any(configuration.address_of(each) is not None for each in count.voters - {agent}):
+        if has_others and (is_gone or is_new):
             configuration.remove(agent)
+        elif is_new:  # the only voter cannot remove itself
+            configuration.admit(server)
         return is_alive and configuration.address_of(agent) is None
 
     def _time_to_vote(self, server: Process) -> float:

@@ -52,7 +52,7 @@ class Configuration:
         """The agents that have lost their files, and know nothing of the cluster yet. They cannot vote."""
         self._world = world
         self._addresses: dict[str, str] = {}
-        """The address at which each voter has its vote. After a move, it cannot use that vote."""
+        """The address at which each voter has its vote. After a move, it can still vote, because it dials out."""
         self._counts: list[Count] | None = None
 
     def refresh(self) -> None:
@@ -125,8 +125,7 @@ class Configuration:
         ready_at = self._world.ready_at or inf
         voters = [each for each in servers if each.agent in self._addresses]
         voters = voters or [each for each in servers if each.began <= ready_at] or servers
-        in_place = (each for each in voters if len(voters) == 1 or not self.has_moved(each))
-        reached = self.links.clique({each.agent for each in in_place if each.is_awake} - self.wiped)
+        reached = self.links.clique({each.agent for each in voters if each.is_awake} - self.wiped)
         leaving = {each.agent for each in voters if each.agent in reached and each.stopped_at < inf}
         return Count(
             servers={each.agent: each for each in servers},

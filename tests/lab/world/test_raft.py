@@ -88,7 +88,9 @@ RETURNED = [crash(10, "c"), *peers(20, "ab", "ab"), started(30, "c"), *peers(31,
             id="but would not have helped",
         ),
         pytest.param(
-            [crash(10, "c"), started(11, "c", address="moved:1"), crash(20, "b")], [(20, inf)], id="an old address"
+            [crash(10, "c"), started(11, "c", address="moved:1"), crash(20, "b")],
+            [],
+            id="a moved server can still dial out",
         ),
     ],
 )

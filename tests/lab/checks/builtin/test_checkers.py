@@ -595,7 +595,9 @@ def test_every_checker_has_a_verdict_on_any_history(found: list[Record], at: flo
         result = verdict(run, name)
         assert result.in_full
         assert (result.outcome is FAILED) == bool(result.evidence)
-        assert all(piece.record is not None and piece.symptom is not None for piece in result.evidence)
+        assert all(piece.symptom is not None for piece in result.evidence)
+        # the record of `quorum` is the step to blame, and these histories have none
+        assert name == "quorum" or all(piece.record is not None for piece in result.evidence)
         assert len(result.evidence) <= EVIDENCE_MAX
     assert {outcome(History([]), name) for name in CHECKERS} == {INCONCLUSIVE}
 
