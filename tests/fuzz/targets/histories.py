@@ -56,8 +56,8 @@ def check(data: bytes) -> None:
             json.loads(judged.stdout, parse_constant=_refuse_constant)
         elif "--report" in options:
             ElementTree.parse(folder / "report" / "junit.xml")
-            (saved,) = (folder / "report").glob("*.jsonl")
-            library.history_of(saved)
+            saved = [library.history_of(file) for file in (folder / "report").glob("*.jsonl")]
+            assert len(saved) == bool(library.history_of(folder / FILE).records)  # without records, there is no page
 
 
 def _refuse_constant(name: str) -> NoReturn:
