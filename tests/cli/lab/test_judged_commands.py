@@ -14,6 +14,7 @@ from moot.lab.runs import library
 from moot.lab.runs.script import expects_for_script
 from tests.cli.commands import moot
 from tests.support.processes import MOOT, TIMEOUT, Piped
+from tests.support.stopping import low_networks_taken
 
 pytestmark = [pytest.mark.usefixtures("own_state_folder"), pytest.mark.macos]
 
@@ -41,7 +42,7 @@ def command_for(script: str, options: str) -> list[str]:
 
 
 def judged(script: str, options: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(command_for(script, options), capture_output=True, text=True, timeout=TIMEOUT)
+    return subprocess.run(command_for(script, options), capture_output=True, text=True, timeout=3 * TIMEOUT)
 
 
 @pytest.mark.parametrize(
@@ -137,8 +138,9 @@ def test_a_scenario_supplies_own_checks_and_a_failed_script_keeps_its_exit_code(
     ],
 )
 def test_a_script_that_cannot_be_judged_gets_the_reason(script: str, code: int, reason: str) -> None:
-    done = judged(script, "1 --check default")
-    assert done.returncode == code
+    with low_networks_taken(175):  # no other test takes its addresses during the stop
+        done = judged(script, "1 --check default")
+    assert done.returncode == code, done.stderr
     assert f"moot: there is no verdict, because {reason}" in done.stderr
 
 
@@ -165,7 +167,8 @@ def test_a_signal_ends_the_run_without_a_verdict_but_with_a_report(script: str, 
 @pytest.mark.live
 @pytest.mark.usefixtures("serf_binary", "user_namespaces")
 def test_a_right_script_passes_although_the_lab_cannot_see_its_requests() -> None:
-    script = 'moot chaos kill 3; moot cluster wait "3 failed"; serf force-leave moot-3; serf leave'
+    script = 'moot chaos kill 3; moot cluster wait "3 failed"; serf force-leave moot-3'
+    script += '; moot cluster wait "3 left"; serf leave'
     done = judged(script, "4 --program serf --check default")
     assert done.returncode == 0, done.stderr
     assert "which counts as the script's `leave`" in done.stderr
