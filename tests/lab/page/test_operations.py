@@ -156,7 +156,8 @@ async def test_the_page_splits_and_heals_a_recipe_in_namespaces(browser: Chromiu
         await shows(browser, "#member", "-bootstrap-expect=3")
         await browser.key("p")
         await shows(browser, "#news", "c-1 and c-2 now list c-3 as failed")
-        await click(browser, button("Heal the partition"))
+        # the member's own offer to heal disappears as soon as autopilot lists it as left
+        await click(browser, button("Clear", within=".fault"))
         await until(browser, "!document.querySelector('.fault')")
         assert await operations(browser, cluster) == ["partition c-3", "heal partition"]
         assert browser.events(ERROR_EVENTS) == []
