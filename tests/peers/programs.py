@@ -20,6 +20,8 @@ from tests.support.processes import TIMEOUT, Child, Net, ps, start, until
 
 NOBODY = 65534
 NO_UPDATE_CHECK = {"CHECKPOINT_DISABLE": "1"}
+CONSUL_START_CRASH = "monitorACLMode"
+"""Marks the stack trace of a race in Consul 1.7.3, which now and then crashes a client with ACLs as it starts."""
 
 
 def nomad_binary() -> str:
@@ -182,8 +184,7 @@ class Site(ExitStack):
 
         def all_know_leader() -> bool:
             for index, agent in enumerate(agents):
-                # a race in Consul 1.7.3 now and then crashes a client with ACLs while it starts
-                if agent.process.poll() is not None and "monitorACLMode" in agent.log_text():
+                if agent.process.poll() is not None and CONSUL_START_CRASH in agent.log_text():
                     agents[index] = self.consul_agent(index + 1, servers, **settings)
             return all(agent.get("/v1/status/leader") for agent in agents)
 

@@ -3,17 +3,20 @@
 import json
 import socket
 import subprocess
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from moot.common.errors import ConfigError
+from moot.lab.language.errors import ClusterError
 from moot.lab.language.spec import Group, build_spec
 from moot.lab.programs.description import config_warnings
 from moot.lab.programs.recipe.file import load_recipe
 from moot.testing import BlockingCluster
 from tests.cli.commands import moot
 from tests.conftest import require_tool
+from tests.peers.programs import CONSUL_START_CRASH
 
 NOMAD = """
 acl { enabled = true }
@@ -40,6 +43,17 @@ CONSUL = """{
 def create_certificates(program: str) -> None:
     for arguments in (["ca", "create"], ["cert", "create", "-server"]):
         subprocess.run([program, "tls", *arguments], check=True, capture_output=True)
+
+
+def repeat_if_consul_crashes(attempt: Callable[[], None]) -> None:
+    """Make up to three attempts, but repeat only after Consul's own crash. The lab rightly does not hide that."""
+    for _ in range(2):
+        try:
+            return attempt()
+        except (AssertionError, ClusterError) as error:
+            if CONSUL_START_CRASH not in str(error):
+                raise
+    return attempt()
 
 
 @pytest.mark.slow
@@ -88,14 +102,17 @@ def test_a_consul_client_gets_its_certificate_from_a_server_with_acls(
     client = {key: server[key] for key in ("acl", "verify_outgoing", "ca_file")}
     Path("server.json").write_text(json.dumps(server | {"auto_encrypt": {"allow_tls": True}}))
     Path("client.json").write_text(json.dumps(client | {"auto_encrypt": {"tls": True}}))
-    with BlockingCluster(
-        group=[
-            {"name": "server", "size": 1, "program": "consul", "config": "server.json"},
-            {"name": "app", "size": 1, "program": "consul", "config": "client.json", "role": "client"},
-        ]
-    ) as cluster:
-        cluster.do("call write hello by app-1")
-        socket.create_connection((cluster.agent("server-1").host, 8501)).close()
+    groups = [
+        {"name": "server", "size": 1, "program": "consul", "config": "server.json"},
+        {"name": "app", "size": 1, "program": "consul", "config": "client.json", "role": "client"},
+    ]
+
+    def attempt() -> None:
+        with BlockingCluster(group=groups) as cluster:
+            cluster.do("call write hello by app-1")
+            socket.create_connection((cluster.agent("server-1").host, 8501)).close()
+
+    repeat_if_consul_crashes(attempt)
 
 
 @pytest.mark.slow
@@ -122,8 +139,12 @@ def test_consuls_legacy_settings_decide_whether_it_has_acls(config: dict, is_ope
     (tmp_path / "old.json").write_text(json.dumps(config))
     script = f"consul kv put a b && {'' if is_open else '!'} CONSUL_HTTP_TOKEN= consul kv put a c"
     options = ["--program=consul", "--clients=1", f"--config={tmp_path}/old.json", "--timeout=120"]
-    done = moot("cluster", "run", "1", *options, "--", "sh", "-c", script)
-    assert done.returncode == 0, done.stderr
+
+    def attempt() -> None:
+        done = moot("cluster", "run", "1", *options, "--", "sh", "-c", script)
+        assert done.returncode == 0, done.stderr
+
+    repeat_if_consul_crashes(attempt)
 
 
 def test_a_relative_path_to_a_certificate_gets_a_hint(tmp_path: Path) -> None:
