@@ -200,6 +200,16 @@ STOPS: dict[str, tuple[list[Record], list[str], LifeEvent | None]] = {
         ["16.8-20: leave moot-3"],
         LifeEvent.LEFT,
     ),
+    "a leave that another list first shows as a failure, because the intent is late": (
+        [saw(16.8, "moot-1", "moot-3", "failed"), lists_itself(17, "left"), exited(0)],
+        ["16.8-20: leave moot-3"],
+        LifeEvent.LEFT,
+    ),
+    "a leave after a false failure, which it must not excuse": (
+        [saw(15, "moot-1", "moot-3", "failed"), lists_itself(17, "left"), exited(0)],
+        ["17-20: leave moot-3"],
+        LifeEvent.LEFT,
+    ),
     "an error during a leave": ([lists_itself(17, "leaving"), exited(1, "lost my lease")], [], LifeEvent.ENDED),
     "an exit without a leave": ([exited(0)], [], LifeEvent.ENDED),
     "a crash": ([exited(-SIGSEGV)], [], LifeEvent.ENDED),
