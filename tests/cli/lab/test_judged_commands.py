@@ -167,8 +167,9 @@ def test_a_signal_ends_the_run_without_a_verdict_but_with_a_report(script: str, 
 @pytest.mark.live
 @pytest.mark.usefixtures("serf_binary", "user_namespaces")
 def test_a_right_script_passes_although_the_lab_cannot_see_its_requests() -> None:
-    script = 'moot chaos kill 3; moot cluster wait "3 failed"; serf force-leave moot-3'
-    script += '; moot cluster wait "3 left"; serf leave'
+    # The leave comes first: Serf sends only two copies of the intent, and a dead member could get both.
+    script = 'moot cluster exec 4 -- serf leave; moot chaos kill 3; moot cluster wait "3 failed"'
+    script += '; serf force-leave moot-3; moot cluster wait "3 left"'
     done = judged(script, "4 --program serf --check default")
     assert done.returncode == 0, done.stderr
     assert "which counts as the script's `leave`" in done.stderr
