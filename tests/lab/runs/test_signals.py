@@ -210,6 +210,21 @@ STOPS: dict[str, tuple[list[Record], list[str], LifeEvent | None]] = {
         ["17-20: leave moot-3"],
         LifeEvent.LEFT,
     ),
+    "a leave just after a false failure was refuted": (
+        [
+            saw(16.2, "moot-1", "moot-3", "failed"),
+            saw(16.4, "moot-1", "moot-3", "alive"),
+            lists_itself(17, "leaving"),
+            exited(0),
+        ],
+        ["17-20: leave moot-3"],
+        LifeEvent.LEFT,
+    ),
+    "a leave just after a peer has started with an empty list": (
+        [life(10, "moot-1", "killed"), started(16.5, "moot-1"), lists_itself(17, "leaving"), exited(0)],
+        ["17-20: leave moot-3"],
+        LifeEvent.LEFT,
+    ),
     "an error during a leave": ([lists_itself(17, "leaving"), exited(1, "lost my lease")], [], LifeEvent.ENDED),
     "an exit without a leave": ([exited(0)], [], LifeEvent.ENDED),
     "a crash": ([exited(-SIGSEGV)], [], LifeEvent.ENDED),
