@@ -153,6 +153,8 @@ def test_the_value_tells_a_users_own_key_from_a_gossip_key(name: str) -> None:
         "/etc/moot/encrypt.key",
         "moot.key",
         "my-secret",
+        "/srv/concert/moot.key",
+        "/etc/moot/server/key.txt",
     ):
         with pytest.raises(ConfigError, match="did you mean MOOT_ENCRYPT"):
             loaded(**{name: gossip})
