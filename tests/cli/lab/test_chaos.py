@@ -186,3 +186,12 @@ def test_the_shell_prints_an_exact_undo_and_says_what_was_active(mixed: Cluster)
     assert "`slow moot-1 off`" in missed.stderr
     assert moot("chaos", "cut", "1", "and", "cut", "9").stdout.endswith("undo: moot chaos heal cut 1\n")
     do(mixed, "clear")
+
+
+def test_the_shell_accepts_an_undo_that_begins_with_a_leave(mixed: Cluster) -> None:
+    do(mixed, "leave 2")
+    undo = json.loads(moot("chaos", "start", "2", "--json").stdout)["undo"]
+    reach(mixed, "agreed")
+    assert (undo, moot("chaos", *undo.split()).stdout.splitlines()[-1]) == ("leave 2", "undo: moot chaos start 2")
+    do(mixed, "start 2")
+    reach(mixed, "agreed")

@@ -91,3 +91,15 @@ def test_heal_cut_ends_a_total_loss_only_if_no_cut_matches():
 @pytest.mark.parametrize("text", ["event and clear", "call and heal", "add and", "partition and 1"])
 def test_the_word_and_can_still_be_an_argument(text):
     assert parse_operations(text) == [parse_operation(text)]
+
+
+def test_the_undo_of_a_start_ends_each_member_in_the_way_it_had_ended():
+    with SimulatedCluster(4) as cluster:
+        cluster.do("leave 3 and kill 4")
+        undo = cluster.do("start 3,4").undo
+        assert undo == "leave 3 and kill 4"
+        cluster.until("agreed")
+        cluster.do(undo)
+        cluster.until("3 left")
+        cluster.do("start 3 and kill 3")
+        assert cluster.do("start 3").undo == "kill 3"

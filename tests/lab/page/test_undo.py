@@ -111,6 +111,18 @@ async def test_an_undo_that_keeps_failing_does_not_hide_the_earlier_ones(browser
         assert [await undo(browser, cluster) for _ in range(3)] == [["slow d-1 5ms"], ["slow d-1 5ms"], []]
 
 
+async def test_undo_after_a_leave_and_a_start_lets_the_member_leave_again(
+    browser: Chromium, cluster: Cluster
+) -> None:
+    await run(browser, "leave 3", "start 3")
+    await shows(browser, ".verdict", "All 4 members agree")
+    await until(browser, f"{UNDO}.title === 'leave d-3'")
+    await undo(browser, cluster)
+    await shows(browser, ".verdict", "d-3 left")
+    await undo(browser, cluster)
+    assert cluster.status().agents[2].is_running
+
+
 async def test_undo_says_that_a_restart_has_none(browser: Chromium, cluster: Cluster) -> None:
     await run(browser, "kill 3", "force-leave 3", "restart 4")
     await undo(browser, cluster)
