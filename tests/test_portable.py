@@ -29,7 +29,9 @@ from moot.lab.programs.recipe.file import load_recipe
 from moot.lab.programs.recipe.output import Entry
 from moot.lab.programs.recipe.polling import KnownAgents
 from moot.lab.programs.recipe.requirements import check_on_shared_host
+from moot.testing import BlockingCluster
 from tests.cli.commands import moot
+from tests.conftest import require_tool
 from tests.support.agents import KEY, do, reach, run_cluster
 from tests.support.processes import TIMEOUT, Net, is_running, ps, until
 
@@ -94,6 +96,25 @@ def test_a_recipe_recognizes_members_by_their_ports_or_names() -> None:
     assert known.identify(Entry("a-1", "127.0.0.1", "alive"), set()) == ("a-1", "127.0.0.1:1")
     assert known.identify(Entry("01HX", "127.0.0.1", "alive"), set()) == ("01HX", "127.0.0.1")
     assert known.identify(Entry("", "127.0.0.1:21", "alive"), set()) == ("127.0.0.1:21", "127.0.0.1:21")
+
+
+@only_macos
+def test_the_raft_port_of_a_leader_or_a_voter_names_its_member() -> None:
+    agents = [ClusterAgent(f"a-{n}", f"a-{n}", "my", "127.0.0.1", {"gossip": n, "raft": 10 + n}) for n in (1, 2)]
+    known = KnownAgents(lambda: agents)
+    known.refresh()
+    assert [known.with_gossip_addresses(each) for each in ("127.0.0.1:12", "", None)] == ["127.0.0.1:2", "", None]
+    assert known.with_gossip_addresses(["127.0.0.1:12", "127.0.0.1:99"]) == ["127.0.0.1:2", "127.0.0.1:99"]
+
+
+@only_macos
+@pytest.mark.slow
+@pytest.mark.live
+def test_consul_has_a_leader_and_voters() -> None:
+    require_tool("consul", "HashiCorp's consul")
+    with BlockingCluster(3, program="consul", timeout=90) as cluster:
+        cluster.until("voters=3")
+        assert len(cluster.do("restart leader").agents) == 1
 
 
 def test_an_operation_that_names_a_member_by_its_host_is_refused(tmp_path: Path) -> None:

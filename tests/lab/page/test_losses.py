@@ -1,5 +1,6 @@
-"""The page shows the times without a majority or a leader, as the text timeline does."""
+"""Like the text timeline, the page shows the losses of the majority or the leader, and each change of the voters."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ from moot.lab.report.report import write_report
 from moot.lab.runs import simulated
 from moot.lab.runs.scenario_file import load
 from moot.lab.runs.timeline import timeline_of
+from tests.lab.checks.builtin.test_quorum import played
 from tests.lab.page.pages import ERROR_EVENTS, recorded, shows, text, until
 from tests.support.agents import do, run_cluster
 from tests.support.chromium import Chromium
@@ -59,6 +61,18 @@ async def test_a_report_has_each_lost_majority_under_its_operation(browser: Chro
     assert browser.events(ERROR_EVENTS) == []
 
 
+async def test_a_report_has_each_change_of_the_voters_under_its_operation(browser: Chromium, tmp_path: Path) -> None:
+    await browser.open(write_report([played("leave 3", "add", "?voters=3")], tmp_path).as_uri())
+    await shows(browser, "#news", "leave moot-3")
+    assert re.findall(r"leave moot-3|add 1|voters: .*?\)", await text(browser, "#news")) == [
+        "add 1",
+        "voters: moot-1, moot-2, moot-4 (moot-4 was added)",
+        "leave moot-3",
+        "voters: moot-1, moot-2 (moot-3 was removed)",
+    ]
+    assert browser.events(ERROR_EVENTS) == []
+
+
 async def test_a_lost_leader_is_a_period_if_the_members_report_leaders(browser: Chromium, tmp_path: Path) -> None:
     values = [Value(at, name, "leader", leader) for at, leader in ((2, "a"), (40, "b")) for name in "abc"]
     failover = history(values[:3], crash(10, "a"), values[4:], crash(60, "c"), started(70, "c"))
@@ -88,3 +102,6 @@ async def test_a_live_page_follows_a_loss(browser: Chromium) -> None:
         do(cluster, "start 2,3")
         await shows(browser, "#news", "the majority was regained")
         assert sorted(await listed(browser)) == sorted(in_text_timeline(cluster.history()))
+        do(cluster, "leave 3")
+        await shows(browser, "#news", "voters: d-1, d-2 (d-3 was removed)")
+        assert (await text(browser, "#news")).count("voters: ") == 1
