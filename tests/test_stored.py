@@ -28,6 +28,9 @@ FINDING = "0.11.4/finding/running-as-leaving-after-missed-force-leave"
 REPORT = "report/slow-detection-simulator-1"
 CONSUL = "0.13.0/consul/replace-server-real-1"
 """Its recipe had no `raft_peers` yet, so the voters are computed."""
+GATE = "0.14.0/gate/replace-server-simulator-1"
+"""Its `voters=3` did not wait for the new server's vote."""
+SCRIPT = "0.15.0/script/restart-real-0"
 SLOW = "as alive for 4.588s after it crashed (limit: 1s)"
 
 
@@ -57,6 +60,8 @@ def change(file, **fields):
         *[(f"{name}/saved.jsonl", "passed", "checks passed") for name in RELEASES],
         *[(f"{name}/{REPORT}.jsonl", "failed", SLOW) for name in RELEASES],
         (f"{CONSUL}.jsonl", "passed", "checks passed: quorum"),
+        (f"{GATE}.jsonl", "passed", "checks passed: quorum"),
+        (f"{SCRIPT}.jsonl", "failed", "script: `restart.sh` exited with code 1"),
         (f"{FINDING}-real-7.jsonl", "failed", "moot-1 listed moot-2 as leaving for at least 154.344s"),
     ],
 )
@@ -76,7 +81,7 @@ def test_a_history_keeps_its_records_and_its_verdict(history, outcome, reason):
     [
         *(f"{name}/{stem}.toml" for name in RELEASES for stem in ("saved", REPORT)),
         f"{FINDING}.toml",
-        f"{CONSUL}.toml",
+        *(f"{stem}.toml" for stem in (CONSUL, GATE, SCRIPT)),
     ],
 )
 def test_a_scenario_keeps_all_its_keys(name):

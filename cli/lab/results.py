@@ -18,6 +18,7 @@ from moot.lab.history.history import History
 from moot.lab.report.redaction import Redaction
 from moot.lab.report.report import write_report
 from moot.lab.runs.headlines import (
+    early_end_of_failure,
     evidence_lines,
     format_tally,
     headline_of,
@@ -94,8 +95,8 @@ def _print_details(result: Result) -> None:
 
 def _details(result: Result) -> Iterator[tuple[str, str | None, str]]:
     """The label, its colour and the text of each line that --verbose adds."""
-    if result.error and result.verdicts and result.outcome is RunOutcome.FAILED:
-        yield "ended", "yellow", result.error.splitlines()[0]
+    if reason := early_end_of_failure(result):
+        yield "ended", "yellow", reason
     for operation in result.omitted:
         yield "omitted", None, operation
     for expect, verdict in result.verdicts:

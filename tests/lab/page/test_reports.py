@@ -18,6 +18,8 @@ from tests.cli.commands import moot
 from tests.lab.page.pages import button, click, click_with_mouse, moot_ui, recorded, served, shows, text, until
 from tests.lab.page.test_recorded import did
 from tests.lab.report.test_report import failed_run, ran, with_logs
+from tests.lab.report.test_scripts import SAFE
+from tests.lab.report.test_scripts import ran as ran_script
 from tests.support.chromium import Chromium
 from tests.support.runs import crash, history, saw, started
 
@@ -235,3 +237,17 @@ async def test_a_run_shows_only_its_own_logs(browser: Chromium, tmp_path: Path) 
     async with served(browser, RecordedRuns([file]).handlers):
         assert await logged() == ["a: second", "b: first"]
     assert len(list(folder.rglob("*.log"))) == 5
+
+
+async def test_the_page_of_a_failed_script_names_it_and_fails(browser: Chromium, tmp_path: Path) -> None:
+    await browser.open(write_report([ran_script(SAFE, name="<i>.sh", code=7)], tmp_path).as_uri())
+    await shows(browser, ".name", "<i>.sh")
+    assert await browser.run("return document.title") == "<i>.sh · moot"
+    assert "Failed script: <i>.sh exited with code 7" in await text(browser, "body")
+
+
+async def test_a_long_name_does_not_hide_the_chooser(browser: Chromium, tmp_path: Path) -> None:
+    runs = {"replace-a-dead-consul-server-in-europe-real-0": history(), "short": history()}
+    async with recorded(browser, tmp_path, **runs):
+        await until(browser, "document.querySelector('.name select')")
+        assert await browser.run("const p = document.querySelector('.name'); return p.scrollWidth <= p.clientWidth")
