@@ -55,13 +55,11 @@ def right_statuses(first: Command, second: Command, lead: int, fate: Fate) -> se
     commands = {first, second}
     if fate == "keeps running" and "leave" not in commands:
         return {"alive"}
-    if commands == {"join", "prune"} and lead <= 0 and fate == "crashes":  # the join seems to refute the prune
-        return {None, "failed"}
     if "prune" in commands:
         return {None}
     if commands == {"join"}:
         return {"failed"}
-    if first == "join" and lead <= 0:  # the join may overrule the other intent
+    if commands == {"join", "leave"} and lead <= 0:  # the member's own join may overrule its leave
         return {"left", "failed"}
     return {"left"}
 
