@@ -163,16 +163,16 @@ def test_an_unsent_event_expires_when_peers_would_reject_it_as_too_old() -> None
     node.serf.user_events.send(0.0, "deploy")
     for ltime, expired in ((2, 0), (3, 1)):
         node.event(ltime)
-        assert node.serf.user_events.expired == expired
+        assert node.serf.user_events.backlog.expired == expired
 
 
 def test_events_that_were_gossiped_do_not_expire() -> None:
     node = SerfDriver("b")
     for name in ("first", "second"):
         node.serf.user_events.send(0.0, name)
-    node.gossip()
+    node.run(0.1, Timer.GOSSIP)
     node.event(1000)
-    assert node.serf.user_events.expired == 0
+    assert node.serf.user_events.backlog.expired == 0
 
 
 # push/pulls and joins
