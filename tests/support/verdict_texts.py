@@ -10,7 +10,6 @@ import argparse
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from random import Random
 
 from moot.lab.checks.judge import judge
 from moot.lab.checks.registry import CHECKERS
@@ -20,68 +19,10 @@ from moot.lab.language.scenario import Expect, Scenario
 from moot.lab.language.spec import build_spec
 from moot.lab.runs.library import history_of
 from moot.lab.runs.recipes import checks_of_recipes
-from moot.lab.runs.scenario_file import load
 from moot.lab.runs.simulated import run_trial
 from moot.lab.runs.timeline import timeline_of
 from moot.lab.search.cases import Target, generate
-
-WEIGHTS = {
-    "kill": 2,
-    "leave": 2,
-    "restart": 1,
-    "fresh": 1,
-    "add": 2,
-    "start": 1,
-    "force-leave": 2,
-    "cut": 1,
-    "pause": 1,
-    "clear": 1,
-    "voters": 3,
-    "leader": 1,
-}
-
-
-def runbook(seed: int) -> str:
-    """A scenario with the steps of a careless operator. Most of them share an instant, so their order matters."""
-    rng = Random(f"runbook/{seed}")
-    size = rng.choice([3, 3, 5])
-    up, down, steps = list(range(1, size + 1)), [], []
-    for kind in rng.choices(list(WEIGHTS), list(WEIGHTS.values()), k=rng.randint(2, 7)):
-        member = rng.choice(up)
-        timing = rng.choice(["", "", "", "", ', after = "3s"', ', after = "25s"'])
-        match kind:
-            case "voters" | "leader":
-                goal = f"voters={len(up)}" if kind == "voters" else kind
-                steps.append(f'{{ until = "{goal}", within = "30s" }}')
-                continue
-            case "kill" | "leave" if len(up) > 1:
-                up.remove(member)
-                down.append(member)
-                operation = f"{kind} {member}"
-            case "restart":
-                operation = f"restart {member}"
-            case "fresh":
-                operation = f"restart {member} fresh"
-            case "add":
-                up.append(len(up) + len(down) + 1)
-                operation = kind
-            case "start" if down:
-                up.append(down.pop())
-                operation = f"start {up[-1]}"
-            case "force-leave" if down:
-                operation = f"force-leave {rng.choice(down)}"
-            case "cut" | "pause":
-                operation = f"{kind} {member}"
-                timing += rng.choice(["", ', for = "5s"', ', for = "200ms"'])
-            case "clear":
-                operation = kind
-            case _:
-                continue
-        steps.append(f'{{ do = "{operation}"{timing} }}')
-    return (
-        f'name = "runbook-{seed}"\ncluster = {{ size = {size}, pool = "nomad" }}\n'
-        f'step = [{", ".join(steps)}]\nexpect = [{{ check = "quorum" }}]'
-    )
+from tests.support.runbooks import generate_runbook
 
 
 def texts_of(result: Result) -> Iterator[str]:
@@ -112,9 +53,9 @@ def judged(file: Path) -> Iterator[str]:
 
 
 def lines(runbooks: int, cases: int, files: list[Path]) -> Iterator[str]:
-    for seed in range(1, runbooks + 1):
-        text = runbook(seed)
-        yield from (f"runbook-{seed} {line}" for line in (*text.splitlines()[1:3], *played(load(text))))
+    for runbook in map(generate_runbook, range(1, runbooks + 1)):
+        yield str(runbook)
+        yield from (f"{runbook.name} {line}" for line in played(runbook.scenario()))
     for seed in range(1, cases + 1):
         yield from (f"case-{seed} {line}" for line in played(generate(Target(), seed)))
     for file in files:
