@@ -17,8 +17,9 @@ INTRODUCTION: Final = """\
 # Findings in real programs
 
 moot has seen these problems in unchanged programs. Each comes with its smallest case, and a command that repeats
-it once the program is installed. Add `--report report` for a page that replays the run. Other versions may behave
-differently, and a published issue with a similar symptom need not have the same cause."""
+it once the program is installed. The folder `examples` is in a checkout of moot. Add `--report report` for a page
+that replays the run. Other versions may behave differently, and a published issue with a similar symptom need not
+have the same cause."""
 RESULTS: Final = """\
 A run fails if the program exceeds a limit that the scenario sets. Its authors may never have guaranteed that limit.
 `moot lab show NAME` prints a scenario's steps and checks. It is skipped if the recipe lacks one of its operations."""
@@ -99,8 +100,6 @@ def render(cells: Sequence[Cell]) -> str:
     if others := [line for cell in cells if not cell.symptoms() for line in _violations(cell)]:
         blocks += ["## Other failures", "\n".join(others)]
     blocks += ["## All results", RESULTS, _result_table([cell for cell in cells if not cell.job.file])]
-    if examples := [[cell.scenario_link, cell.program, _results(cell)] for cell in cells if cell.job.file]:
-        blocks += ["These scenarios were written for one program:", _table(["scenario", "program", "runs"], examples)]
     return "\n\n".join([*blocks, METHOD]) + "\n"
 
 
@@ -120,12 +119,10 @@ def _section(finding: Finding, sightings: Sequence[Sighting]) -> str:
         [symptom.text, cell.scenario_link, cell.program, cell.share(runs), _published(symptom, cell)]
         for symptom, cell, runs in sightings
     ]
-    needs_checkout = ["Run this in a checkout of moot, which has the folder `examples`:"] if quickest.file else []
     return "\n\n".join(
         [
             f"## {finding.title}",
             finding.case,
-            *needs_checkout,
             f"```sh\nmoot {' '.join(quickest.arguments)}\n```",
             _table(["symptom", "scenario", "program", "runs", "similar report"], rows),
         ]
