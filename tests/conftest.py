@@ -66,6 +66,8 @@ def pytest_report_header() -> list[str]:
 def pytest_ignore_collect(collection_path: Path) -> bool | None:
     if IS_LINUX or not collection_path.match("test_*.py"):
         return None
+    if "LIKE_MACOS_MISSING" in os.environ and "mark.macos" not in collection_path.read_text():
+        return True  # `make test-like-macos` would only deselect its tests
     portable = tuple(str(Path(__file__).parent / prefix) for prefix in PORTABLE.split())
     return None if str(collection_path).startswith(portable) else True
 
