@@ -22,7 +22,7 @@ from moot.lab.runs.scenario_file import dump
 from tests.cli.commands import moot
 
 STORED = Path(__file__).parent / "fixtures" / "stored"
-RELEASES = ["0.11.4", "0.12.0", "0.13.0"]
+RELEASES = ["0.11.4", "0.12.0", "0.13.0", "0.14.0"]
 """0.12.0 added the number of a cluster folder's format, and the seal on a report's scenario."""
 FINDING = "0.11.4/finding/running-as-leaving-after-missed-force-leave"
 REPORT = "report/slow-detection-simulator-1"
@@ -30,6 +30,8 @@ CONSUL = "0.13.0/consul/replace-server-real-1"
 """Its recipe had no `raft_peers` yet, so the voters are computed."""
 GATE = "0.14.0/gate/replace-server-simulator-1"
 """Its `voters=3` did not wait for the new server's vote."""
+ETCD = "0.14.0/etcd/replace-leader-real-1"
+"""Its recipe still read the ids from etcd's status."""
 SCRIPT = "0.15.0/script/restart-real-0"
 SLOW = "as alive for 4.588s after it crashed (limit: 1s)"
 
@@ -61,6 +63,7 @@ def change(file, **fields):
         *[(f"{name}/{REPORT}.jsonl", "failed", SLOW) for name in RELEASES],
         (f"{CONSUL}.jsonl", "passed", "checks passed: quorum"),
         (f"{GATE}.jsonl", "passed", "checks passed: quorum"),
+        (f"{ETCD}.jsonl", "passed", "same-value"),
         (f"{SCRIPT}.jsonl", "failed", "script: `restart.sh` exited with code 1"),
         (f"{FINDING}-real-7.jsonl", "failed", "moot-1 listed moot-2 as leaving for at least 154.344s"),
     ],
@@ -81,7 +84,7 @@ def test_a_history_keeps_its_records_and_its_verdict(history, outcome, reason):
     [
         *(f"{name}/{stem}.toml" for name in RELEASES for stem in ("saved", REPORT)),
         f"{FINDING}.toml",
-        *(f"{stem}.toml" for stem in (CONSUL, GATE, SCRIPT)),
+        *(f"{stem}.toml" for stem in (CONSUL, GATE, ETCD, SCRIPT)),
     ],
 )
 def test_a_scenario_keeps_all_its_keys(name):
@@ -110,6 +113,12 @@ def test_an_agents_data_directory_keeps_its_id_keys_and_members():
     assert keys == json.loads((folder / "local.keyring").read_text())
     restored = replay([(folder / "local.snapshot").read_bytes()], rejoin_after_leave=False)
     assert (str(restored.alive["b.global"]), restored.warnings) == ("127.0.0.12:4648", [])
+
+
+def test_a_snapshot_keeps_a_lamport_time_that_has_jumped():
+    snapshot = STORED / "0.14.0" / "kept" / "kept-1.snapshot"
+    restored = replay([snapshot.read_bytes()], rejoin_after_leave=False)
+    assert (restored.clock, restored.warnings) == (102, [])
 
 
 def test_a_stopped_cluster_keeps_all_its_fields(kept):
