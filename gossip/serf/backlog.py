@@ -135,8 +135,10 @@ class Backlog:
         first_unsent = next((event for event in self.unsent if event in self._missing), None)
         if first_unsent is not None and ltime - first_unsent.ltime > half:
             return True
-        # If the pool's push/pulls run before an event expires, they make up for about half of its copies.
-        is_repairable = oldest.ltime < self._last_exchange and 2 * self._missing[oldest] <= self._copies_needed + 1
+        # If the pool's push/pulls run before an event expires, they complete what two copies have begun.
+        is_repairable = oldest.ltime < self._last_exchange and self._missing[oldest] <= max(
+            self._copies_needed - 2, 1
+        )
         return len(self._missing) > half and not is_repairable
 
     def _hand_over(self, now: float) -> None:
