@@ -240,7 +240,7 @@ class Process(Driver):
             (self.serf.name, self.is_founder, self.serf.state),
             (frozenset(self.swim.members), frozenset(self.serf.table)),
             (membership.clock.time, membership.pruned.get("x"), membership._recent.get("x"), membership._to_refute),
-            (frozenset(membership._forced), membership._joined_at),
+            (frozenset(membership._forced.values()), membership._joined_at),
             frozenset((claim.record, claim.attempts_left) for claim in membership._returns._claims.values()),
             (frozenset(self.pings), frozenset(membership.hidden._queue)),
             self._address_change(),

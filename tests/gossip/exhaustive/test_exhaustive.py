@@ -32,7 +32,7 @@ MUTATIONS = {
         "self.apply_leave_intent(now, LeaveIntent(ltime, name))", "pass", "x is stopped"
     ),
     "a leaving member gets no reminder": Mutation("self._remind(now)", "pass", "x is running"),
-    "a hidden member is not pinged again": Mutation("self._ping_if_live(now, name)", "pass", "x is running"),
+    "a hidden member is not pinged again": Mutation("self._ping_if_hidden(now, name)", "pass", "x is running"),
     "a failed member is hidden, but not pinged": Mutation(
         "self.hidden.keep_pinging(now, record)", "pass", "x is running"
     ),
