@@ -49,7 +49,6 @@ def grow(plan: Plan) -> Iterator[Row]:
 
     Serf's gossip often misses a member, so further rows let each of its agents join twice.
     """
-    size = plan.size or 100
 
     def measure(programs: Sequence[str], passes: int) -> tuple[float, float]:
         with MeasuredPool(plan.poller, programs) as pool:
@@ -58,11 +57,12 @@ def grow(plan: Plan) -> Iterator[Row]:
             seconds = pool.time_to_agree(began, JOIN_TIMEOUT)
             return seconds, pool.cpu_seconds() - cpu_before if seconds < math.inf else math.inf
 
-    moot, serf = pool_programs(size)
-    runs = [(measure(moot, 1), measure(serf, 1), measure(serf, 2)) for _ in range(plan.repeats)]
-    for column, remark in (1, ""), (2, "Serf joins twice, "):
-        for index, title in enumerate(("all agree", "CPU")):
-            yield Row(f"{title}, {remark}lan, {size}, s", [(run[0][index], run[column][index]) for run in runs])
+    for size in [plan.size] if plan.size else [30, 100]:
+        moot, serf = pool_programs(size)
+        runs = [(measure(moot, 1), measure(serf, 1), measure(serf, 2)) for _ in range(plan.repeats)]
+        for column, remark in (1, ""), (2, "Serf joins twice, "):
+            for index, title in enumerate(("all agree", "CPU")):
+                yield Row(f"{title}, {remark}lan, {size}, s", [(run[0][index], run[column][index]) for run in runs])
 
 
 def event(plan: Plan) -> Iterator[Row]:
@@ -202,7 +202,6 @@ def mixed(plan: Plan) -> Iterator[Row]:
 
 def pause(plan: Plan) -> Iterator[Row]:
     """Run the Lifeguard paper's experiment: repeatedly pause a third of the agents with SIGSTOP."""
-    size = plan.size or 100
     titles = ("healthy agents failed, {}", "healthy agents suspected, {}", "all agree again, {}, s")
 
     def measure(programs: Sequence[str], profile: str, paused: float, running: float) -> tuple[int, int, float]:
@@ -210,13 +209,14 @@ def pause(plan: Plan) -> Iterator[Row]:
             pool.join()
             return _pause_repeatedly(pool, paused, running)
 
-    for profile, paused, running in (("lan", 16.0, 0.064), ("local", 8.0, 1.0)):
-        runs = [
-            [measure(programs, profile, paused, running) for programs in pool_programs(size)]
-            for _ in range(plan.repeats)
-        ]
-        for index, title in enumerate(titles):
-            yield Row(title.format(f"{profile}, {size}"), [(moot[index], serf[index]) for moot, serf in runs])
+    for profile, sizes, paused, running in (("lan", [30, 100], 16.0, 0.064), ("local", [100], 8.0, 1.0)):
+        for size in [plan.size] if plan.size else sizes:
+            runs = [
+                [measure(programs, profile, paused, running) for programs in pool_programs(size)]
+                for _ in range(plan.repeats)
+            ]
+            for index, title in enumerate(titles):
+                yield Row(title.format(f"{profile}, {size}"), [(moot[index], serf[index]) for moot, serf in runs])
 
 
 def _pause_repeatedly(pool: MeasuredPool, paused: float, running: float) -> tuple[int, int, float]:
