@@ -15,7 +15,7 @@ concurrency:
 jobs:
   linux:
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: 75
     # Debian has the real serf, and the tests of real networks create namespaces
     container:
       image: debian:bookworm
