@@ -80,6 +80,8 @@ class Backlog:
 
     def on_gossiped(self, messages: Iterable[PacketMessage]) -> None:
         """Count a copy of each own event in a packet."""
+        if self._is_empty:
+            return
         for message in messages:
             if isinstance(message, User) and isinstance(event := message.body, UserEvent):
                 self.unsent.pop(event, None)
@@ -94,7 +96,7 @@ class Backlog:
 
     def on_push_pull(self, other_end: Address, ltime: int) -> None:
         """Record that a push/pull has brought a peer all events before this time."""
-        if not (self.unsent or self._missing):
+        if self._is_empty:
             return
         self._last_exchange = ltime
         peers = [peer for peer in self._context.swim.members if peer.is_live and peer.name != self._context.name]
@@ -113,6 +115,10 @@ class Backlog:
             if not self.expired:
                 self._context.timers.set(REPORT_DELAY, self._report_expired)
             self.expired += unsent
+
+    @property
+    def _is_empty(self) -> bool:
+        return not (self.unsent or self._missing)
 
     @property
     def _peer_count(self) -> int:
@@ -136,9 +142,8 @@ class Backlog:
         if first_unsent is not None and ltime - first_unsent.ltime > half:
             return True
         # If the pool's push/pulls run before an event expires, they complete what two copies have begun.
-        is_repairable = oldest.ltime < self._last_exchange and self._missing[oldest] <= max(
-            self._copies_needed - 2, 1
-        )
+        missing_max = max(self._copies_needed - 2, 1)
+        is_repairable = oldest.ltime < self._last_exchange and self._missing[oldest] <= missing_max
         return len(self._missing) > half and not is_repairable
 
     def _hand_over(self, now: float) -> None:
