@@ -2,6 +2,7 @@
 
 import pytest
 
+from moot.gossip.admission import PREVIEW
 from moot.gossip.config import SerfConfig
 from moot.gossip.errors import CommandError
 from moot.gossip.messages.serf import (
@@ -15,7 +16,7 @@ from moot.gossip.messages.serf import (
     Unknown,
     UserEvent,
 )
-from moot.gossip.messages.swim import PushPull, User
+from moot.gossip.messages.swim import Alive, PushPull, User
 from moot.gossip.serf.events import QueueBacklog, UserEventReceived
 from moot.gossip.serf.lamport import JUMP_MAX, LTIME_MAX, LamportClock, RecentMessages
 from moot.gossip.serf.user_events import BUDGET_BYTES, EVENTS_MAX, SLOT_BUDGET_BYTES, SLOT_EVENTS_MAX, WAITING_MAX
@@ -164,6 +165,17 @@ def test_an_unsent_event_expires_when_peers_would_reject_it_as_too_old() -> None
     for ltime, expired in ((2, 0), (3, 1)):
         node.event(ltime)
         assert node.serf.user_events.backlog.expired == expired
+
+
+@pytest.mark.parametrize(("is_preview", "expired"), [(False, 0), (True, 1)])
+def test_a_push_pull_delivers_an_unsent_event_unless_it_is_a_preview(is_preview: bool, expired: int) -> None:
+    node = SerfDriver()
+    peer = member("b", at=address(2))
+    node.receive(Alive(peer))
+    node.serf.user_events.send(0.0, "deploy")
+    node.serf.on_stream(0.0, peer.address, 99, PREVIEW if is_preview else PushPull(False, [peer], push_pull()))
+    node.event(1000)
+    assert node.serf.user_events.backlog.expired == expired
 
 
 def test_events_that_were_gossiped_do_not_expire() -> None:
