@@ -38,8 +38,8 @@ class Validation:
         self._retry_at: dict[bytes, float] = {}
         """When each IP address may be pinged again. The time is infinite for hosts that have answered."""
         self._assumed: frozenset[bytes] = frozenset()
-        self._pinged: dict[int, Address] = {}
-        """The destinations of unanswered pings, by sequence number."""
+        self._pinged: dict[int, tuple[Address, int]] = {}
+        """The destination and the timer of each unanswered ping, by sequence number."""
         self._stream_pings = RateLimiter(STREAM_PINGS_MAX, STREAM_PINGS_MAX)
         self._waiting: deque[tuple[Member, Callable[[], None]]] = deque(maxlen=WAITING_MAX)
 
@@ -71,11 +71,12 @@ class Validation:
             state = self._state
             seq = state.next_seq()
             self._remember(ip, now + RETRY_INTERVAL)
-            self._pinged[seq] = member.address
+            state.send(member.address, short_ping(seq, member.name))
+            on_timeout = partial(self._on_timeout, member, seq)
+            timer = state.timers.set(state.config.probe_timeout, on_timeout, Timer.VALIDATION)
+            self._pinged[seq] = member.address, timer
             if len(self._pinged) > HOSTS_MAX:
                 del self._pinged[next(iter(self._pinged))]
-            state.send(member.address, short_ping(seq, member.name))
-            state.timers.set(state.config.probe_timeout, partial(self._on_timeout, member, seq), Timer.VALIDATION)
         return False
 
     def send(self, now: float, to: Member, user: User) -> None:
@@ -91,8 +92,9 @@ class Validation:
 
     def on_ack(self, now: float, ack: Ack) -> None:
         """Mark a host as valid if the ack answers the ping that we sent to it."""
-        address = self._pinged.pop(ack.seq, None)
-        if address is not None:
+        if ack.seq in self._pinged:
+            address, timer = self._pinged.pop(ack.seq)
+            self._state.timers.cancel(timer)
             self.mark_valid(now, address)
 
     def mark_valid(self, now: float, address: Address) -> None:

@@ -42,6 +42,14 @@ def test_gossip_and_answers_follow_when_the_member_has_answered(source: Address)
     assert node.streams == []
 
 
+def test_a_host_that_has_answered_causes_no_wakeup() -> None:
+    node = SwimDriver(validate_addresses=True)
+    node.swim.send_user(0.0, B, User("answer"))
+    (timer,) = (timer for timer in node.timers if timer.kind is Timer.VALIDATION)
+    node.receive(Ack(node.sent(Ping)[0][1].seq))
+    assert not node.swim.is_pending(timer.kind, timer.token)
+
+
 def test_a_host_whose_ack_is_lost_is_validated_over_tcp() -> None:
     node = SwimDriver(validate_addresses=True, probe_interval=1e6)
     node.receive(Alive(B))
