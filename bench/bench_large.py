@@ -1,7 +1,8 @@
 """Measure large simulated pools, and print a table in Markdown.
 
 The rows are the CPU time of a whole scenario, the CPU time of `bench.bench_sim` with 10,000 members, and the virtual
-time in which an event from a new member reaches its pool.
+time in which an event from a new member reaches its pool. The pools start from a list, and the scenario counts
+their traffic. Above 1,000 members, the simulator does not compute coordinates.
 """
 
 import os
@@ -18,7 +19,7 @@ import click
 
 from bench.bench_sim import LARGE_PAGES
 from bench.peer.table import number, summary
-from bench.sections import Table, repeats_option, write_option
+from bench.sections import Table, repeats_option
 from moot.gossip.serf.events import UserEventReceived
 from moot.gossip.sim import VirtualPool
 
@@ -75,8 +76,7 @@ def event_seconds(size: int, seed: int) -> float:
     type=click.Path(exists=True, file_okay=False, resolve_path=True, path_type=Path),
     help="A checkout of another commit, in which the pool of 10,000 is measured, too.",
 )
-@write_option
-def main(repeats: int, baseline: Path | None, write: bool) -> None:
+def main(repeats: int, baseline: Path | None) -> None:
     def sample(measure: Callable[[Path], float], checkout: Path = ROOT) -> list[float]:
         return [measure(checkout) for _ in range(repeats)]
 
@@ -92,8 +92,6 @@ def main(repeats: int, baseline: Path | None, write: bool) -> None:
         earlier = sample(partial(minute_seconds, 10_000), baseline)
         table.add("the same in the baseline, CPU, s", summary(earlier))
         table.add("ratio", number(median(minutes) / median(earlier)))
-    if write:
-        table.save()
 
 
 if __name__ == "__main__":

@@ -1,7 +1,16 @@
 """Repeat the experiments of the Lifeguard paper in the simulator, and print a table in Markdown.
 
-The pool has 128 members with the lan profile. The interval experiment blocks some members repeatedly for 64 s and
-counts false failures. The threshold experiment blocks them once and measures the time until they are detected.
+The pool has 128 members with the lan profile, `suspicion_mult` 5 and `suspicion_max_timeout_mult` 6. For 64 s, the
+messages of some members are repeatedly blocked for 8 to 33 s, and then let through for 4 to 1,024 ms. FP (false
+positives) counts how often any member marked a healthy one as failed; FP- counts only healthy observers. Each row
+sums 36 runs. The time until detection comes from further runs, in which the members are blocked once.
+
+The columns `%` and `paper` give our result and the paper's as a percentage of plain SWIM. Only these are comparable,
+because the paper omits its durations and repetitions.
+
+LHA means local health aware. With LHA-Probe, a slow member probes less often. With LHA-Suspicion, unconfirmed
+suspicions last longer. With the buddy system, pings notify suspected members. LHA-Probe and the buddy system have
+little effect here, because a blocked member also stops probing; with `--stop hold`, it keeps probing.
 """
 
 from collections.abc import Sequence
@@ -12,7 +21,7 @@ import click
 
 from bench.anomalies import CONFIGURATIONS, STOPS, Anomalies, AnomalyResult, config_of, run_anomalies
 from bench.peer.table import number
-from bench.sections import Table, write_option
+from bench.sections import Table
 from moot.lab.runs.workers import workers
 
 COUNTS = (1, 4, 16, 32)
@@ -55,8 +64,7 @@ def totals(results: Sequence[AnomalyResult]) -> tuple[float, float, float, float
 @click.option("--quick", is_flag=True, help="Run only one combination of parameters.")
 @click.option("--jobs", default=1, help="The number of processes.")
 @click.option("--stop", type=click.Choice(STOPS), default="block", help="How slow members are stopped.")
-@write_option
-def main(quick: bool, jobs: int, stop: str, write: bool) -> None:
+def main(quick: bool, jobs: int, stop: str) -> None:
     repeated = [
         Anomalies(count=count, duration=duration, interval=interval, seconds=SECONDS, stop=stop)
         for count, duration, interval in product(COUNTS, DURATIONS, INTERVALS)
@@ -79,8 +87,6 @@ def main(quick: bool, jobs: int, stop: str, write: bool) -> None:
             results = executor.map(run, [(name, anomalies, seed) for anomalies, seed in once])
             detection = median(seconds for result in results for seconds in result.detection_times)
             table.add(*cells, number(detection))
-    if write:
-        table.save()
 
 
 if __name__ == "__main__":

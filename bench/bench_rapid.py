@@ -2,6 +2,14 @@
 
 The paper is Suresh et al., "Stable and Consistent Membership at Scale with Rapid" (USENIX ATC 2018). As there, the
 members run only memberlist's protocol with the lan profile, and their views are sampled once a second.
+
+In `join`, all members really join the first one at once. In the others, 1 % of the members get a fault for 120 s: in
+`crash` they are killed, in `flip-flop` they receive nothing for 20 s out of every 40, and in `loss` they lose 80 % of
+their outgoing packets. The paper has 2,000 members for `join`, and 1,000 for the others.
+
+The paper ran real processes on 100 virtual machines. The simulator has no limit on CPU time or bandwidth, which
+favours moot, above all in `join`. moot's peaks of traffic are push/pulls, which it does not compress. A pool that
+starts from a list also has its first push/pulls within a minute, although it later has one every three minutes.
 """
 
 import time
@@ -13,7 +21,7 @@ from typing import Final, NamedTuple
 import click
 
 from bench.peer.table import number, parse_number, summary
-from bench.sections import Table, repeats_option, write_option
+from bench.sections import Table, repeats_option
 from moot.gossip.faults.model import LinkFault
 from moot.gossip.sim import VirtualPool
 from moot.gossip.sim.network import Traffic
@@ -147,10 +155,9 @@ EXPERIMENTS: Final = {
 @click.option("--only", multiple=True, type=click.Choice(list(EXPERIMENTS)), help="Run this experiment. Repeatable.")
 @click.option("--size", type=click.IntRange(3), help="The size of all pools.  [default: as in the paper]")
 @repeats_option
-@write_option
-def main(only: tuple[str, ...], size: int | None, repeats: int, write: bool) -> None:
+def main(only: tuple[str, ...], size: int | None, repeats: int) -> None:
     header = "| | moot, simulated | memberlist in the paper |\n| --- | ---: | --- |"
-    table = Table("rapid", header, parts=list(EXPERIMENTS))
+    table = Table("rapid", header)
     for name in only or EXPERIMENTS:
         experiment, paper_size = EXPERIMENTS[name]
         began = time.process_time()
@@ -158,8 +165,6 @@ def main(only: tuple[str, ...], size: int | None, repeats: int, write: bool) -> 
         for figures in zip(*runs, strict=True):
             moot = summary([parse_number(figure.moot) for figure in figures])
             table.add(f"{name}, {size or paper_size:,}: {figures[0].title}", moot, figures[0].paper)
-        if write:
-            table.save()
         click.echo(f"{name} took {time.process_time() - began:.0f} s of CPU time", err=True)
 
 

@@ -1,6 +1,8 @@
 """Counts the runs of a search, and the seconds until its first finding: `python -m bench.bench_search`.
 
-Each search is made by default, and with `--jobs 2`.
+Each search runs once with the default number of jobs, and once with `--jobs 2`. The runs include repeats and
+shrinking, and the number of those without a verdict is in parentheses. `leader` is the example with a split brain,
+and `serf-crowded` is Serf beside two busy loops.
 """
 
 import itertools
@@ -16,7 +18,7 @@ from typing import Final, NamedTuple
 
 import click
 
-from bench.sections import Table, write_option
+from bench.sections import Table
 from moot.lab.checks.results import Result, Trial
 from moot.lab.programs.catalog import look_up
 from moot.lab.search import runners
@@ -87,21 +89,18 @@ def describe(runs: Counter[Category]) -> str:
 @click.command(help=__doc__)
 @click.option("--only", type=click.Choice(list(SUBJECTS)), multiple=True, help="Measure this row. Repeatable.")
 @click.option("--minutes", type=click.FloatRange(1), default=10, show_default=True, help="The time of each search.")
-@write_option
-def main(only: tuple[str, ...], minutes: float, write: bool) -> None:
+def main(only: tuple[str, ...], minutes: float) -> None:
     header = (
         "| | speed | minutes | default | `--jobs 2` | ratio | first finding, s | with `--jobs 2` |\n"
         "| --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |"
     )
-    table = Table("search", header, list(SUBJECTS))
+    table = Table("search", header)
     for name in only or SUBJECTS:
         subject = SUBJECTS[name]
         default, fixed = (measure(subject, jobs, 60 * minutes) for jobs in (None, 2))
         ratio = f"{default.runs.total() / fixed.runs.total():.1f}" if fixed.runs else ""
         times = ["none" if each.first_finding is None else f"{each.first_finding:.0f}" for each in (default, fixed)]
         table.add(name, subject.speed, f"{minutes:g}", describe(default.runs), describe(fixed.runs), ratio, *times)
-    if write:
-        table.save()
 
 
 if __name__ == "__main__":
