@@ -12,8 +12,9 @@ every peer.
 | awaiting handover | a refused event, in a small pool | refused                                          |
 
 A refusal therefore ends once the oldest events have left the backlog. In a large pool, that is up to gossip. In a
-small one, they stay until their gossip has ended, because the peers are behind too. But after HANDOVER_DELAY, the
-member starts a push/pull with every peer, and this *handover* empties the backlog.
+small one, they stay until their gossip has ended, because the peers are behind too. But once the member has been
+behind for HANDOVER_DELAY, and refuses or is about to, it starts a push/pull with every peer. This *handover* empties
+the backlog. Under a mild overload, it comes before any refusal.
 
 Deviation: Serf accepts every event, and silently loses most of a large burst.
 """
@@ -33,7 +34,11 @@ COPIES_MAX = 5
 """After so many copies, the peers' gossip spreads an event. With fewer, a busy pool loses events; with more, a member
 refuses rates that the pool keeps up with."""
 HANDOVER_DELAY = 10.0
-"""Seconds from the start of a refusal to the handover."""
+"""Seconds from falling behind to the earliest handover, and between two handovers."""
+LAG_BEHIND = 1 / 2
+"""The member is behind if this share of `event_buffer` has followed the oldest event of its backlog."""
+LAG_URGENT = 7 / 8
+"""From this share on, a handover need not wait for a refusal."""
 HANDOVER_MEMBERS_MAX = 16
 """Larger pools get no handover, since it costs up to half a megabyte for each member."""
 REPORT_DELAY = 5.0
@@ -62,18 +67,25 @@ class Backlog:
         """The same time for the latest push/pull, with any peer."""
         self._state = _State.ACCEPTING
         self._handover_timer = 0
+        self._handover_due = 0.0
         self._context = context
 
-    def add(self, event: UserEvent) -> None:
+    def add(self, now: float, event: UserEvent) -> None:
         """Accept the newest event, or raise TooManyEvents."""
         timers = self._context.timers
+        oldest = next(iter(self._missing), event)
+        lag = (event.ltime - oldest.ltime) / self._context.config.event_buffer
+        if lag <= LAG_BEHIND:
+            self._handover_due = now + HANDOVER_DELAY
         if self._must_refuse(event.ltime):
-            self._state = _State.AWAITING_HANDOVER if self._peer_count < HANDOVER_MEMBERS_MAX else _State.REFUSING
+            self._state = _State.AWAITING_HANDOVER if self._is_small_pool else _State.REFUSING
             if self._handover_timer not in timers.pending:
-                self._handover_timer = timers.set(HANDOVER_DELAY, self._hand_over)
+                self._handover_timer = timers.set(max(self._handover_due - now, 0), self._hand_over)
             raise TooManyEvents("too many events are waiting for gossip; try again later")
         self._state = _State.ACCEPTING
         timers.cancel(self._handover_timer)
+        if lag > LAG_URGENT and now >= self._handover_due:
+            self._hand_over(now)
         self.unsent[event] = None
         if self._peer_count:
             self._missing[event] = self._copies_needed
@@ -126,6 +138,10 @@ class Backlog:
         return swim.members.live_count - swim.me.is_live
 
     @property
+    def _is_small_pool(self) -> bool:
+        return self._peer_count < HANDOVER_MEMBERS_MAX
+
+    @property
     def _copies_needed(self) -> int:
         return min(self._peer_count, COPIES_MAX)
 
@@ -148,7 +164,8 @@ class Backlog:
 
     def _hand_over(self, now: float) -> None:
         is_leaving = self._context.state is not SerfState.ALIVE  # a leave has its own handover
-        if self._missing and self._state is _State.AWAITING_HANDOVER and not is_leaving:
+        self._handover_due = now + HANDOVER_DELAY
+        if self._missing and self._is_small_pool and not is_leaving:
             self._context.swim.push_pulls.begin(HANDOVER_MEMBERS_MAX)
 
     def _drop_before(self, ltime: int) -> int:
