@@ -20,7 +20,7 @@ from moot.gossip.messages.swim import PushPull
 from moot.gossip.serf.members import encode_tags
 from moot.gossip.wire.codec import ACK, ENCRYPT, PUSH_PULL
 from moot.gossip.wire.limits import STREAM_MAX
-from moot.gossip.wire.pack import pack
+from moot.gossip.wire.pack import CONTAINERS_MAX, pack
 from moot.gossip.wire.packet import compound, compressed, label_header
 from moot.gossip.wire.stream import frame
 from moot.http.tls import TlsStream
@@ -152,7 +152,7 @@ def _short_keys(count: int) -> dict[bytes, int]:
 
 def _nomad_rpc() -> Iterator[Attack]:
     yield _handshakes(RPC_PORT, bytes([Mode.TLS]))
-    header = {"ServiceMethod": "Status.Peers", "Seq": 1, "x": [[ExtType(1, b"")] * 64] * 20}
+    header = {"ServiceMethod": "Status.Peers", "Seq": 1, "x": [ExtType(1, b"")] * (CONTAINERS_MAX - 2)}
     request = pack(header) + pack(_short_keys(3000))
     yield Attack("pipelined requests for the peers, with 3,000 fields", RPC_PORT, request, b":4647", NOMAD_RPC)
 
