@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 import click
 
-from bench.sections import Table, repeats_option, write_option
+from bench.sections import Table, repeats_option
 from moot.gossip.sim import VirtualPool
 from moot.lab.language.spec import build_spec
 from moot.lab.programs.moot.settings import protocol_of
@@ -67,8 +67,7 @@ def measure(arguments: list[str], folder: str) -> Usage:
 @click.command(help=__doc__)
 @click.option("--size", type=click.IntRange(2), default=200, show_default=True, help="The number of members.")
 @repeats_option
-@write_option
-def main(size: int, repeats: int, write: bool) -> None:
+def main(size: int, repeats: int) -> None:
     table = Table("lab", HEADER)
     commands = {"the protocol alone": ["-c", f"from bench.bench_lab import run_protocol; run_protocol({size})"]}
     commands |= {title: ["-m", "moot", *arguments.split()] for title, arguments in COMMANDS.items()}
@@ -79,8 +78,6 @@ def main(size: int, repeats: int, write: bool) -> None:
     least = [min(runs) for runs in zip(*rounds, strict=True)]
     for title, (seconds, megabytes) in zip(commands, least, strict=True):
         table.add(title, size, f"{seconds:.2f}", f"{seconds / least[0].seconds:.2f}", f"{megabytes:.0f}")
-    if write:
-        table.save()
 
 
 if __name__ == "__main__":
