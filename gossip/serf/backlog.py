@@ -77,7 +77,7 @@ class Backlog:
         lag = (event.ltime - oldest.ltime) / self._context.config.event_buffer
         if lag <= LAG_BEHIND:
             self._handover_due = now + HANDOVER_DELAY
-        if self._must_refuse(event.ltime):
+        if self._must_refuse(oldest, event.ltime):
             self._state = _State.AWAITING_HANDOVER if self._is_small_pool else _State.REFUSING
             if self._handover_timer not in timers.pending:
                 self._handover_timer = timers.set(max(self._handover_due - now, 0), self._hand_over)
@@ -145,22 +145,21 @@ class Backlog:
     def _copies_needed(self) -> int:
         return min(self._peer_count, COPIES_MAX)
 
-    def _must_refuse(self, ltime: int) -> bool:
-        oldest = next(iter(self._missing), None)
-        if oldest is None or ltime - oldest.ltime < self._context.config.event_buffer or not self._peer_count:
+    def _must_refuse(self, oldest: UserEvent, ltime: int) -> bool:
+        if ltime - oldest.ltime < self._context.config.event_buffer or not self._peer_count:
             return False
         return self._state is not _State.ACCEPTING or self._is_overloaded(oldest, ltime)
 
     def _is_overloaded(self, oldest: UserEvent, ltime: int) -> bool:
         """Whether an event has been unsent for long, or many lack copies that push/pulls will not make up for."""
-        half = self._context.config.event_buffer // 2
+        behind = LAG_BEHIND * self._context.config.event_buffer
         first_unsent = next((event for event in self.unsent if event in self._missing), None)
-        if first_unsent is not None and ltime - first_unsent.ltime > half:
+        if first_unsent is not None and ltime - first_unsent.ltime > behind:
             return True
         # If the pool's push/pulls run before an event expires, they complete what two copies have begun.
         missing_max = max(self._copies_needed - 2, 1)
         is_repairable = oldest.ltime < self._last_exchange and self._missing[oldest] <= missing_max
-        return len(self._missing) > half and not is_repairable
+        return len(self._missing) > behind and not is_repairable
 
     def _hand_over(self, now: float) -> None:
         is_leaving = self._context.state is not SerfState.ALIVE  # a leave has its own handover
