@@ -14,7 +14,7 @@ import trio
 import trio.testing
 
 from moot.agent.client_requests import ClientRequests
-from moot.agent.event_handlers import Delivery, Event, EventFilter
+from moot.agent.delivery import Delivery, Event, EventFilter
 from moot.agent.logs import Log, Logs
 from moot.agent.serf_rpc.session import LogHistory, ServedAgent, Session
 from moot.gossip.address import Address

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 import trio
 
-from moot.agent.event_handlers import Event
+from moot.agent.delivery import Event
 from moot.agent.logs import LogLine
 from moot.agent.serf_rpc import session as rpc_session
 from moot.agent.serf_rpc.protocol import AUTH_REQUIRED

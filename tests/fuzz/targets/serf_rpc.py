@@ -9,7 +9,7 @@ from typing import Any
 import trio
 
 from moot.agent.agent import Agent
-from moot.agent.event_handlers import Delivery
+from moot.agent.delivery import Delivery
 from moot.agent.serf_rpc.session import LogHistory, ServedAgent, Session
 from moot.gossip.serf.events import Coalescer
 from tests.agent.serf_rpc.conversations import conversations
