@@ -15,10 +15,10 @@ from moot.gossip.serf.events import Coalescer, MemberEvents, QueryReceived, User
 KINDS: Final = {"member-join", "member-leave", "member-failed", "member-update", "member-reap", "user", "query"}
 QUOTA_BYTES: Final = 5 * 1024 * 1024
 """Maximum size of the events that wait for one reader. Deviation: Serf keeps 512, which one push/pull can exceed."""
-USER_EVENT_BYTES_MIN: Final = 1024
+EVENT_BYTES_MIN: Final = 1024
 """A smaller user event counts as this large, so a quota holds at most 5,120."""
-OTHER_EVENT_BYTES: Final = 10 * 1024
-"""A query or a change of members counts as this large, so a quota holds 512, as in Serf."""
+EVENT_BYTES_MAX: Final = 10 * 1024
+"""A larger user event, a query or a change of members counts as this large, so a quota holds 512, as in Serf."""
 LOSSES_PER_WARNING: Final = 512
 
 Event: TypeAlias = MemberEvents | UserEventReceived | QueryReceived
@@ -89,8 +89,8 @@ class Quota:
 
 def _size(event: Event) -> int:
     if isinstance(event, UserEventReceived):
-        return max(len(event.event.name) + len(event.event.payload), USER_EVENT_BYTES_MIN)
-    return OTHER_EVENT_BYTES
+        return min(max(len(event.event.name) + len(event.event.payload), EVENT_BYTES_MIN), EVENT_BYTES_MAX)
+    return EVENT_BYTES_MAX
 
 
 class _Subscription:
