@@ -1,14 +1,32 @@
 """`no-live-removal` fails a request that names a running member, whoever sends it."""
 
+import json
+import subprocess
+
 import pytest
 from msgspec.structs import replace
 
 from moot.lab.checks.verdicts import Outcome
-from moot.lab.history.records import Command, RemovalBegan
+from moot.lab.history.records import Command, Ended, RemovalBegan
 from moot.lab.language.operations import ForceLeave
+from moot.lab.runs import library
 from moot.testing import BlockingCluster, CheckFailed, NoLiveRemoval, SimulatedCluster
+from tests.cli.commands import moot
 from tests.conftest import require_tool
-from tests.support.runs import crash, fault, force_leave, history, life, pause, prune, saw, started, verdict
+from tests.support.runs import (
+    POLLED,
+    crash,
+    fault,
+    force_leave,
+    history,
+    life,
+    pause,
+    prune,
+    saw,
+    started,
+    verdict,
+    with_capabilities,
+)
 
 DENIED = Command(20, ForceLeave(("c",), by=("b",)), error="403", is_direct=True)
 
@@ -52,6 +70,54 @@ def test_a_removal_that_the_lab_has_not_seen_does_not_pass():
         run = cluster.history()
     unseen = replace(run, records=[*run.records, saw(run.records[-1].at, "moot-1", "moot-3", "leaving")])
     assert verdict(unseen, "no-live-removal").outcome is Outcome.INCONCLUSIVE
+
+
+FAILED, LEFT = saw(12, "a", "c", "failed"), saw(20, "a", "c", "left")
+
+
+@pytest.mark.parametrize(
+    ("records", "is_doubtful"),
+    [
+        pytest.param([FAILED, LEFT], True, id="forced out"),
+        pytest.param([FAILED, saw(20, "a", "c", "none")], True, id="pruned"),
+        pytest.param([crash(5, "c"), started(6, "c"), FAILED, LEFT], True, id="after a restart"),
+        pytest.param([crash(10, "c"), FAILED, LEFT], False, id="dead"),
+        pytest.param([crash(10, "c"), FAILED, started(19, "c"), LEFT], False, id="seen late"),
+        pytest.param([FAILED, life(19, "c", "leaving"), LEFT], False, id="leaving"),
+        pytest.param([FAILED, LEFT, saw(20.1, "c", "c", "leaving")], False, id="leaving unseen"),
+        pytest.param([FAILED, crash(15, "a"), started(20, "a"), saw(20, "a", "c", "none")], False, id="a new list"),
+    ],
+)
+@pytest.mark.parametrize("hidden", [("a", "b", "c"), ()], ids=["hidden", "visible"])
+def test_a_removal_is_doubtful_only_where_requests_are_hidden(records, is_doubtful, hidden):
+    run = with_capabilities(history(records), POLLED)
+    run.records[-1] = Ended(run.records[-1].at, unobservable=hidden)
+    expected = Outcome.INCONCLUSIVE if is_doubtful and hidden else Outcome.PASSED
+    assert verdict(run, "no-live-removal").outcome is expected
+
+
+@pytest.mark.slow
+@pytest.mark.live
+@pytest.mark.usefixtures("user_namespaces", "own_state_folder")
+def test_a_removal_over_https_passes_neither_a_test_nor_its_saved_history(tmp_path):
+    require_tool("consul", "consul")
+    for command in ("ca create", "cert create -server"):
+        subprocess.run(["consul", "tls", *command.split()], cwd=tmp_path, check=True, capture_output=True)
+    files = {"ca": "consul-agent-ca", "cert": "dc1-server-consul-0", "key": "dc1-server-consul-0-key"}
+    config = {f"{kind}_file": str(tmp_path / f"{name}.pem") for kind, name in files.items()}
+    config |= {"ports": {"https": 8501}, "autopilot": {"cleanup_dead_servers": False}}
+    (tmp_path / "tls.json").write_text(json.dumps(config))
+    saved = tmp_path / "run.jsonl"
+    with BlockingCluster(2, program="consul", config=tmp_path / "tls.json") as cluster:
+        cluster.do("pause 2")
+        cluster.until("2 failed")
+        assert cluster.check(NoLiveRemoval())
+        cluster.exec(1, "consul", "force-leave", "moot-2").check_returncode()
+        cluster.until("2 left")
+        with pytest.raises(CheckFailed, match=r"INCONCLUSIVE .* running moot-2 .* requests over HTTPS"):
+            cluster.check(NoLiveRemoval())
+        moot("cluster", "save", "--name", cluster.cluster.name, str(saved))
+    assert verdict(library.history_of(saved), "no-live-removal").outcome is Outcome.INCONCLUSIVE
 
 
 @pytest.mark.slow
