@@ -12,8 +12,8 @@ from moot.lab.checks.verdicts import Outcome
 from tests.support.runbooks import Measured, generate_runbook, quorum_of, read_table, simulate
 
 SEEDS = range(1, 7)
-"""One of them must give the verdict. A runbook can contain a race in the simulator, too: in runbook-87, a server
-that was cut off sometimes finds its peers too late for its vote."""
+"""All must fail an unsafe runbook, but only one must pass a safe one. That can contain a race: in runbook-87, a
+server that was cut off sometimes finds its peers too late for its vote."""
 ROWS = [row for name in (*PROGRAMS, "consul-development") for row in read_table(name) if row.outcome in DECIDED]
 
 
@@ -26,7 +26,9 @@ def expected_of_simulator(row: Measured) -> Outcome:
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row.runbook.name)
 def test_the_simulator_gives_the_real_verdict_unless_the_table_has_a_reason(row: Measured) -> None:
     outcomes = (quorum_of(simulate(row.runbook, seed)).outcome for seed in SEEDS)
-    assert expected_of_simulator(row) in outcomes, f"{row.runbook}: {row.reason or row.outcome}"
+    expected = expected_of_simulator(row)
+    agree = all if expected is row.outcome is Outcome.FAILED else any
+    assert agree(outcome is expected for outcome in outcomes), f"{row.runbook}: {row.reason or row.outcome}"
 
 
 def test_the_published_figures_are_those_of_the_tables() -> None:
