@@ -15,14 +15,15 @@ from moot.lab.cluster.client import find
 from moot.lab.cluster.folder_lifecycle import create_state_folder
 from moot.lab.cluster.lines import encode_line
 from moot.lab.cluster.saved import SavedRun, load_cluster
+from moot.lab.history.records import Command
 from moot.lab.page.bundle import verdicts_in
 from moot.lab.report.own_files import is_edited
-from moot.lab.runs import library
+from moot.lab.runs import library, simulated
 from moot.lab.runs.scenario_file import dump
 from tests.cli.commands import moot
 
 STORED = Path(__file__).parent / "fixtures" / "stored"
-RELEASES = ["0.11.4", "0.12.0", "0.13.0", "0.14.0"]
+RELEASES = ["0.11.4", "0.12.0", "0.13.0", "0.14.0", "0.15.0"]
 """0.12.0 added the number of a cluster folder's format, and the seal on a report's scenario."""
 FINDING = "0.11.4/finding/running-as-leaving-after-missed-force-leave"
 REPORT = "report/slow-detection-simulator-1"
@@ -30,6 +31,8 @@ CONSUL = "0.13.0/consul/replace-server-real-1"
 """Its recipe had no `raft_peers` yet, so the voters are computed."""
 GATE = "0.14.0/gate/replace-server-simulator-1"
 """Its `voters=3` did not wait for the new server's vote."""
+OUTAGE = "0.14.0/gate/outage"
+"""Saved from a cluster whose `voters=4` did not wait either, so its later steps now begin late."""
 ETCD = "0.14.0/etcd/replace-leader-real-1"
 """Its recipe still read the ids from etcd's status."""
 SCRIPT = "0.15.0/script/restart-real-0"
@@ -84,12 +87,19 @@ def test_a_history_keeps_its_records_and_its_verdict(history, outcome, reason):
     [
         *(f"{name}/{stem}.toml" for name in RELEASES for stem in ("saved", REPORT)),
         f"{FINDING}.toml",
-        *(f"{stem}.toml" for stem in (CONSUL, GATE, ETCD, SCRIPT)),
+        *(f"{stem}.toml" for stem in (CONSUL, GATE, OUTAGE, ETCD, SCRIPT)),
     ],
 )
 def test_a_scenario_keeps_all_its_keys(name):
     file = STORED / name
     assert tomllib.loads(dump(library.scenario(str(file)), file.parent)) == tomllib.loads(file.read_text())
+
+
+def test_a_saved_outage_keeps_its_length():
+    result = simulated.run(library.scenario(str(STORED / f"{OUTAGE}.toml")))
+    _, cut, heal = result.history.of(Command)
+    assert heal.began - cut.began == pytest.approx(17.4 - 4.3)
+    assert (result.outcome, "`cut moot-3` began" in result.lateness) == ("passed", True)
 
 
 def test_a_report_shows_its_checks_and_can_be_written_again(release, tmp_path):
