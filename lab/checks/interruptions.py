@@ -8,7 +8,7 @@ from typing import Final
 
 from moot.lab.checks.builtin.exits import NoUnexpectedExits
 from moot.lab.checks.builtin.live_removals import NoLiveRemoval
-from moot.lab.checks.builtin.quorum import Quorum, has_lost_majority
+from moot.lab.checks.builtin.quorum import Quorum
 from moot.lab.checks.results import is_invariant
 from moot.lab.checks.verdicts import Verdict
 from moot.lab.history.records import Ended
@@ -31,5 +31,5 @@ def can_fail_for_good(expect: Expect) -> bool:
 
 def has_failed_for_good(expect: Expect, verdict: Verdict, end: Ended) -> bool:
     """Whether such a check had done so before the interruption."""
-    is_final = has_lost_majority(verdict) if expect.check == Quorum.check_name() else verdict.is_final
+    is_final = verdict.has_lost_majority if expect.check == Quorum.check_name() else verdict.is_final
     return is_final and any(piece.at < end.at - INTERRUPTION_TIME for piece in verdict.evidence)

@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from typing import Final
 
 from moot.common.errors import MootError
-from moot.lab.checks.builtin.quorum import MAJORITY_LOST, has_lost_majority
+from moot.lab.checks.builtin.quorum import MAJORITY_LOST
 from moot.lab.checks.judge import judge
 from moot.lab.checks.results import Result
 from moot.lab.history.history import History
@@ -43,7 +43,7 @@ def watching_quorum(
 
     def failure() -> Result | None:
         result = judge(with_only(scenario, *watched), labelled(session.snapshot()), checks_of_recipes)
-        verdicts = tuple(pair for pair in result.verdicts if has_lost_majority(pair[1]))
+        verdicts = tuple(pair for pair in result.verdicts if pair[1].has_lost_majority)
         return Result(scenario, result.history, verdicts) if verdicts else None
 
     def end_run() -> None:

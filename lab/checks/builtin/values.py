@@ -129,7 +129,7 @@ class _Vote:
         self._epoch = epoch
         self._electorate = electorate
         self._unreadable = {
-            agent for agent in electorate.voters if any(gap.overlaps(*epoch.span) for gap in gaps(epoch.up[agent]))
+            agent for agent in electorate.available if any(gap.overlaps(*epoch.span) for gap in gaps(epoch.up[agent]))
         }
         """The voters whose value could not be read. They are assumed to agree."""
         self._wrong_value = cache(self._find_wrong_value)
@@ -144,7 +144,7 @@ class _Vote:
 
     def _states(self) -> Iterator[tuple[Span, Mapping[str, Value]]]:
         """Yield the latest values of the voters after each change. A value outlasts a poll that fails."""
-        processes = (self._epoch.up[agent] for agent in sorted(self._electorate.voters))
+        processes = (self._epoch.up[agent] for agent in sorted(self._electorate.available))
         changes = [
             value for process in processes for value in process.values_during(self._checker.name, self._epoch.span)
         ]
@@ -164,7 +164,9 @@ class _Vote:
             if value and self._wrong_value(value) is None:
                 holders = {agent for agent, record in values.items() if record.text == value} | self._unreadable
                 clique = links.clique(holders)
-                is_maximal = all(clique & links.cuts(agent).either_way for agent in self._electorate.voters - holders)
+                is_maximal = all(
+                    clique & links.cuts(agent).either_way for agent in self._electorate.available - holders
+                )
                 if is_maximal and self._electorate.is_majority(clique):
                     return True
         return False
