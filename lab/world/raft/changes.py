@@ -6,6 +6,8 @@ from math import inf
 from typing import Final, NamedTuple
 
 from moot.common.text import count
+from moot.lab.language.views import Status
+from moot.lab.world.processes import Process
 from moot.lab.world.raft.configuration import Configuration, Count, place_of
 from moot.lab.world.world import World
 
@@ -19,6 +21,8 @@ class VoterChange(NamedTuple):
     at: float
     before: frozenset[str]
     after: Count
+    newcomer: Process | None = None
+    """The added server whose start has caused the change, if any. Of several, it is the latest."""
 
     @property
     def added(self) -> frozenset[str]:
@@ -62,6 +66,8 @@ class VoterChanges:
         self._configuration = configuration
         self._has_vote: dict[str, bool] = {}
         """Whether each agent that has ever had a vote still has it."""
+        self._forced_out: set[Process] = set()
+        """The processes that were listed as left when they lost their votes. No start brings such a vote back."""
 
     def follow(self, at: float) -> None:
         ready_at = self._world.ready_at or inf
@@ -72,9 +78,18 @@ class VoterChanges:
             change = VoterChange(at, frozenset(filter(self._has_vote.get, after.servers)) | founders, after)
             self._has_vote |= dict.fromkeys(change.removed, False) | dict.fromkeys(after.voters, True)
             if change.before != after.voters:
+                self._forced_out.update(
+                    after.servers[each] for each in change.removed if self._is_listed_as_left(each, after)
+                )
+                added = {after.servers[each] for each in change.added} - self._forced_out
+                newcomers = (each for each in added if each.began > ready_at)
+                change = change._replace(newcomer=max(newcomers, key=lambda each: each.began, default=None))
                 self.all.append(change)
                 if len(after.voters) <= SHOWN_VOTERS_MAX:
                     self.shown.append(change)
+
+    def _is_listed_as_left(self, agent: str, after: Count) -> bool:
+        return any(self._world.claims.current(voter).get(agent) is Status.LEFT for voter in after.connected)
 
     def dips(self) -> Iterator[Dip]:
         """Yield the deepest dip of each place. A place whose last voters have left was closed, and has none."""

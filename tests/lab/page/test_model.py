@@ -151,4 +151,4 @@ async def test_the_leader_of_moots_agents_takes_no_room(browser, tmp_path):
     (tmp_path / "page.html").write_text(one_file([*lines, *notes_on(load(lines))]))
     await browser.open((tmp_path / "page.html").as_uri())
     await until(browser, "window.page?.model?.records.length")
-    assert await browser.run("return [page.model.values.byName.size, page.model.leaders.length]") == [0, 0]
+    assert await browser.run("return [page.model.values.byName.size, page.model.notes.leaders.length]") == [0, 0]

@@ -54,7 +54,7 @@ export class PoolView {
     if (traced) drawArrows(c, this.spots, messagesOf(model, traced, now), focus);
     drawFaults(c, model, state, this.spots, this.areas);
     this.drawNames(c, model, state, selected, hovered);
-    drawLeader(c, this.spots.get(model.leaderAt(now)));
+    drawLeader(c, this.spots.get(model.notes.leaderAt(now)));
     if (drag) drawOperation(c, drag, width);
   }
 

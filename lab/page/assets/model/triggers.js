@@ -23,7 +23,7 @@ export class Triggers {
 
   // The cause of a change, or undefined. The note "effects" of lab/page/commentary.py names its trigger.
   causeOf({ key }) {
-    const note = this.model.effects.get(key);
+    const note = this.model.notes.effects.get(key);
     if (!note || this.model.isRemote) return undefined; // nothing is known of what happens to remote agents
     if (!this.ofNotes.has(note)) {
       const distance = ({ at }) => Math.abs(at - note.at);
@@ -31,6 +31,12 @@ export class Triggers {
       this.ofNotes.set(note, nearest?.cause);
     }
     return this.ofNotes.get(note);
+  }
+
+  // The cause of the start that a new voter has had, or undefined if the change has no `newcomer`.
+  startOfNewcomer({ newcomer, at }) {
+    const lives = this.lives[this.model.numbers.get(newcomer)];
+    return lives?.findLast((life) => life.what === "started" && life.at <= at + ROUNDING)?.cause;
   }
 
   triggersNamedBy({ agent, operation }) {

@@ -39,17 +39,17 @@ function explainViews(model, state, now) {
   if (!byView.length && running.length) {
     const summary = `${running.length} of ${count(model.agents.length, "member")} running`;
     if (!model.values.byName.has(LEADER)) return { mark: "open", summary, details: "none reports a member list" };
-    const leader = model.leaderAt(now);
+    const leader = model.notes.leaderAt(now);
     if (!running.includes(leader)) {
       return { mark: "bad", summary: "No majority names a running leader", details: summary };
     }
-    const namesLeader = (agent) => model.namedAgents.get(model.values.at(agent, LEADER, now)) === leader;
+    const namesLeader = (agent) => model.notes.namedAgents.get(model.values.at(agent, LEADER, now)) === leader;
     const votes = running.filter(namesLeader).length;
     const details = `named by ${votes} of ${count(running.length, "running member")}`;
     return { mark: votes === running.length ? "good" : "open", summary: `${model.label(leader)} leads`, details };
   }
   if (!byView.length) return explainNoView(model, state);
-  const { pools, stale } = model.agreementAt(now);
+  const { pools, stale } = model.notes.agreementAt(now);
   if (pools === 1 && areViewsRight(model, state, byView.flat())) {
     return stale.length ? explainStale(model, stale) : explainAgreement(model, state, byView.flat());
   }
@@ -235,6 +235,6 @@ function explainDisagreement(model, now, byView) {
 // The fault that has ended last, unless the members have agreed since then.
 function lastEndedFault(model, now) {
   const [fault] = model.faults.filter(({ ended }) => ended <= now).sort((a, b) => b.ended - a.ended);
-  if (!fault || model.agreementAt(fault.ended).pools === 1) return null;
-  return model.agreements.some(({ at, pools }) => pools === 1 && fault.ended < at && at <= now) ? null : fault;
+  if (!fault || model.notes.agreementAt(fault.ended).pools === 1) return null;
+  return model.notes.agreements.some(({ at, pools }) => pools === 1 && fault.ended < at && at <= now) ? null : fault;
 }

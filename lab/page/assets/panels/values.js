@@ -20,7 +20,7 @@ export function valueTable(page) {
     return html`<tr>
       <th scope="row">
         <button class="link" @click=${() => page.select(agent)}>${nameWithRole(model, agent)}</button>
-        ${agent === model.leaderAt(now) ? html`<b class="badge event">leader</b>` : nothing}
+        ${agent === model.notes.leaderAt(now) ? html`<b class="badge event">leader</b>` : nothing}
       </th>
       ${outage ? html`<td class="hint" colspan=${names.length}>${outage}</td>` : cells}
     </tr>`;
