@@ -20,6 +20,11 @@ if TYPE_CHECKING:
 STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
+def stop_signals() -> list[signal.Signals]:
+    """The `STOP_SIGNALS`, but not SIGHUP under nohup."""
+    return [each for each in STOP_SIGNALS if each != signal.SIGHUP or signal.getsignal(each) is not signal.SIG_IGN]
+
+
 class _LastingStream:
     """A standard stream that discards its output once a write has failed. It appends the error to `errors`."""
 
@@ -105,11 +110,7 @@ def exit_on_signal(result: str, stop: threading.Event | None = None) -> Iterator
         if _is_pipe_closed():
             interrupt(signal.SIGPIPE, None)
 
-    previous = {
-        number: signal.getsignal(number)
-        for number in STOP_SIGNALS
-        if number != signal.SIGHUP or signal.getsignal(number) is not signal.SIG_IGN
-    }
+    previous = {number: signal.getsignal(number) for number in stop_signals()}
     try:
         for number in previous:
             signal.signal(number, interrupt)

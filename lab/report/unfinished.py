@@ -1,0 +1,36 @@
+"""What CI finds in a report's folder until the report has been written: an error, and never an earlier verdict."""
+
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from moot.gossip.net.disk.files import write_text
+from moot.lab.report.junit import only_error
+from moot.lab.report.own_files import JUNIT, SUMMARY, is_foreign
+
+MESSAGE: Final = "The run did not finish, or its report could not be written. The command's output says why."
+
+
+def mark_unfinished(folder: Path, *, creates: bool) -> None:
+    """Make `junit.xml` and `summary.md` say that the run did not finish. `creates` also writes missing ones.
+
+    They keep their permissions. Foreign files and pipes are left alone. Errors are left to the writer of the report.
+    """
+    files = (
+        ("junit.xml", JUNIT, only_error(MESSAGE)),
+        ("summary.md", SUMMARY, f"# The run did not finish\n\n{MESSAGE}\n"),
+    )
+    for name, mark, text in files:
+        path = folder / name
+        with suppress(OSError):
+            if (path.is_file() and not is_foreign(path, mark)) or (creates and not path.exists()):
+                folder.mkdir(parents=True, exist_ok=True)
+                _replace_or_empty(path, text)
+
+
+def _replace_or_empty(path: Path, text: str) -> None:
+    try:
+        write_text(path, text)
+    except OSError:
+        os.truncate(path, 0)  # this works even on a full disk
