@@ -7,24 +7,25 @@ from typing import Final
 
 from moot.gossip.net.disk.files import write_text
 from moot.lab.report.junit import only_error
-from moot.lab.report.own_files import JUNIT, SUMMARY, is_foreign
+from moot.lab.report.own_files import JUNIT, SHORT_SUMMARY, SUMMARY, is_foreign
 
 MESSAGE: Final = "The run did not finish, or its report could not be written. The command's output says why."
 
 
-def mark_unfinished(folder: Path, *, creates: bool) -> None:
-    """Make `junit.xml` and `summary.md` say that the run did not finish. `creates` also writes missing ones.
+def mark_unfinished(folder: Path, *, is_accepted: bool) -> None:
+    """Make `junit.xml` and `summary.md` say that the run did not finish.
 
-    They keep their permissions. Foreign files and pipes are left alone. Errors are left to the writer of the report.
+    Until the command `is_accepted`, this creates no file, and keeps a bug report, which the user may have edited.
+    Files keep their permissions. Foreign ones and pipes are left alone. Errors are left to the writer of the report.
     """
     files = (
         ("junit.xml", JUNIT, only_error(MESSAGE)),
-        ("summary.md", SUMMARY, f"# The run did not finish\n\n{MESSAGE}\n"),
+        ("summary.md", SUMMARY if is_accepted else SHORT_SUMMARY, f"# The run did not finish\n\n{MESSAGE}\n"),
     )
     for name, mark, text in files:
         path = folder / name
         with suppress(OSError):
-            if (path.is_file() and not is_foreign(path, mark)) or (creates and not path.exists()):
+            if (path.is_file() and not is_foreign(path, mark)) or (is_accepted and not path.exists()):
                 folder.mkdir(parents=True, exist_ok=True)
                 _replace_or_empty(path, text)
 
