@@ -1,4 +1,4 @@
-"""What CI finds in a report's folder until the report has been written: an error, and never an earlier verdict."""
+"""Puts an error into a report's folder until the report has been written, so that CI finds no earlier verdict."""
 
 import os
 from contextlib import suppress
