@@ -82,7 +82,7 @@ async def click(browser: Chromium, element: str) -> None:
 
 async def click_with_mouse(browser: Chromium, element: str) -> None:
     """Unlike `click`, this also gives the element the focus."""
-    await until(browser, element)
+    await until(browser, f"{element} && !page.isChanged")  # a pending redraw can move the element
     point = await browser.run(f"""
         {element}.scrollIntoView({{ block: "nearest" }});
         const box = {element}.getBoundingClientRect();
