@@ -59,9 +59,10 @@ class Chromium:
         self._events.clear()
         result = await self.call("Page.navigate", url=url)
         assert "errorText" not in result, result
-        with trio.fail_after(TIMEOUT):
-            while self._events.count("Page.loadEventFired") <= refreshes:
-                self._events.append(str((await self._receive()).get("method")))
+        await self._wait_for("Page.frameNavigated")
+        # the previous page ran until then, and may have polled a server that has stopped
+        del self._events[: self._events.index("Page.frameNavigated")]
+        await self._wait_for("Page.loadEventFired", times=1 + refreshes)
 
     def events(self, kinds: Collection[str]) -> list[str]:
         """The events of these kinds since the page was opened. Their domains must be enabled."""
@@ -100,6 +101,11 @@ class Chromium:
         )
         scheme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
         await self.call("Emulation.setEmulatedMedia", features=[scheme])
+
+    async def _wait_for(self, event: str, times: int = 1) -> None:
+        with trio.fail_after(TIMEOUT):
+            while self._events.count(event) < times:
+                self._events.append(str((await self._receive()).get("method")))
 
     async def _receive(self) -> dict[str, Any]:
         while b"\0" not in self._buffer:
