@@ -104,7 +104,8 @@ class SerfProgram:
             await trio.to_thread.run_sync(replace_file, self._config_file, content)
         build = await trio.to_thread.run_sync(build_of, executable, "version")
         paths = [path for path in (executable, config) if path]
-        return Launch(Execute(command, str(self._files.directory)), build=build, paths=paths, token=token)
+        body = Execute(command, str(self._files.directory), self._files.cluster_selection)
+        return Launch(body, build=build, paths=paths, token=token)
 
     def _configure(self, agent: AgentSpec, file: SerfFile | None) -> list[str]:
         """Copy the user's files for a member, and return the options for them and for its tags. This blocks."""
