@@ -48,6 +48,24 @@ def test_a_recipe_gets_no_cluster_that_would_outrank_its_own_address(tmp_path):
         assert not OWN.keys() & variables_in(cluster.log(1))
 
 
+@pytest.mark.parametrize("network", ["loopback", "namespaces"])
+def test_a_recipe_unsets_variables_for_its_members_and_its_commands(network, tmp_path, monkeypatch, request):
+    if network == "namespaces":
+        request.getfixturevalue("user_namespaces")
+    for name in ("GONE", "REPLACED"):
+        monkeypatch.setenv(name, "mine")
+    (recipe := tmp_path / "env.toml").write_text("""
+        command = ["sh", "-c", "echo $${GONE-unset} $$REPLACED $$PGUSER; exec sleep 600"]
+        unset = ["GONE", "REPLACED"]
+        environment = { REPLACED = "new" }
+        operations.look = { run = "env -u PGUSER A=1 sh -c 'echo $${GONE-unset} $$REPLACED $$A > seen'" }
+    """)
+    with BlockingCluster(1, program=str(recipe), network=network) as cluster:
+        cluster.do("call look")
+        until(lambda: cluster.log(1) == "unset new me\n", "the member's variables")
+        assert (cluster.cluster.folder / "agents/moot-1/seen").read_text() == "unset new 1\n"
+
+
 @pytest.mark.usefixtures("user_namespaces", "serf_binary")
 def test_exec_drops_what_members_drop_and_points_each_program_to_a_running_member(tmp_path):
     groups = '[{ name = "m", size = 2 }, { name = "s", program = "serf" }]'

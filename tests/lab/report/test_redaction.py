@@ -83,3 +83,8 @@ def test_only_the_last_part_of_a_path_is_published(monkeypatch: pytest.MonkeyPat
 )
 def test_a_secret_can_follow_its_name_after_a_space_or_a_line_break(text: str, expected: set[str]) -> None:
     assert Secrets(settings_in(text), {}).values == expected
+
+
+def test_the_recipe_of_etcd_hides_no_common_word() -> None:
+    redaction = Redaction(Scenario(name="s", cluster=build_spec(in_scenario=True, program="etcd")))
+    assert redaction.hide("simple-upgrade.sh") == "simple-upgrade.sh"
