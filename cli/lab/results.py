@@ -17,6 +17,7 @@ from moot.lab.checks.verdicts import Evidence, Outcome
 from moot.lab.history.history import History
 from moot.lab.report.redaction import Redaction
 from moot.lab.report.report import write_report
+from moot.lab.report.unfinished import mark_unfinished
 from moot.lab.runs.headlines import (
     early_end_of_failure,
     evidence_lines,
@@ -127,7 +128,12 @@ def conclude(finished: Sequence[Result], folder: Path | None, *, as_json: bool) 
     for reason in unproven:
         echo(f"inconclusive: {reason}", err=as_json)
     if folder is not None:
-        echo(f"report: {write_report(finished, folder)}", err=True)
+        try:
+            echo(f"report: {write_report(finished, folder)}", err=True)
+        except ConfigError:
+            if code == 0:  # the command now exits with 2, so the files that were written must not say otherwise
+                mark_unfinished(folder, is_accepted=False)
+            raise
         if code == 1:
             echo(f"text for a bug report (read it before you publish it): {folder / 'summary.md'}", err=True)
     return code

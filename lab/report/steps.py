@@ -7,11 +7,14 @@ from typing import Final, assert_never
 
 from moot.common.text import count, joined
 from moot.gossip.faults.model import Clock
+from moot.lab.history.records import Command
 from moot.lab.language import operations as op
+from moot.lab.language.keys import without_key
 from moot.lab.language.selectors import ALL
 from moot.lab.language.spec import Group
 from moot.lab.language.views import host_of
 from moot.lab.programs.catalog import own_command
+from moot.lab.runs.signals import is_inferred_stop
 from moot.lab.world.world import World
 
 NAMES_MAX: Final = 10
@@ -24,6 +27,18 @@ def listed(names: Sequence[str]) -> str:
     if len(names) > NAMES_MAX:
         return f"{', '.join(names[:NAMES_MAX])} and {len(names) - NAMES_MAX} more"
     return joined(names)
+
+
+def instruction_for(command: Command, world: World, groups: Mapping[str, Group]) -> str:
+    """Like `instruction`, but it names no signal or request that the history does not have."""
+    operation = without_key(command.operation)
+    if is_inferred_stop(world, command):
+        members = listed(op.names_in(operation))
+        if isinstance(operation, op.Kill):
+            return f"Stop {members} with a signal"
+        return f"Make {members} leave gracefully and exit, with a signal or a request"
+    # The history does not have the name that a direct request has used, and that may have been the mistake.
+    return instruction(operation, world, {} if command.is_direct and command.error else groups)
 
 
 def instruction(operation: op.Operation, world: World, groups: Mapping[str, Group]) -> str:

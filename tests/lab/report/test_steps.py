@@ -2,14 +2,14 @@
 
 import pytest
 
-from moot.lab.history.records import GeneratedFile, Life, LifeEvent
+from moot.lab.history.records import Command, GeneratedFile, Life, LifeEvent
 from moot.lab.language.spec import Group
 from moot.lab.language.syntax import parse_operation
 from moot.lab.report.generated_files import excerpts
 from moot.lab.report.status_codes import status_legend
-from moot.lab.report.steps import instruction
+from moot.lab.report.steps import instruction, instruction_for
 from moot.lab.world.world import World
-from tests.support.runs import history
+from tests.support.runs import history, life
 
 
 @pytest.mark.parametrize(
@@ -29,6 +29,23 @@ from tests.support.runs import history
 def test_a_step_is_a_sentence_with_the_program_s_own_command(program: str, operation: str, words: str) -> None:
     groups = dict.fromkeys("abc", Group(name="ring", program=program))
     assert instruction(parse_operation(operation), World.of(history()), groups) == words
+
+
+@pytest.mark.parametrize(
+    ("operation", "at", "more", "words"),
+    [
+        ("kill c", 20, {}, "Kill c (`kill -KILL`)"),
+        ("kill c", 20, {"is_direct": True}, "Stop c with a signal"),
+        ("leave c", 20, {"is_direct": True}, "Make c leave gracefully and exit, with a signal or a request"),
+        ("leave c", 19, {"is_direct": True}, "Ask c to leave gracefully and exit: `serf leave`"),
+        ("force-leave c by a", 30, {"is_direct": True}, "Ask a to force c to leave: `serf force-leave c`"),
+        ("force-leave c by a", 30, {"is_direct": True, "error": "no such name"}, "Ask a to force c to leave"),
+    ],
+)
+def test_a_step_names_only_what_is_known_to_have_been_sent(operation, at, more, words):
+    world = World.of(history(life(20, "c", "killed")))
+    groups = dict.fromkeys("abc", Group(name="ring", program="serf"))
+    assert instruction_for(Command(at, parse_operation(operation), **more), world, groups) == words
 
 
 @pytest.mark.parametrize(
