@@ -21,7 +21,7 @@ _ABOUT_THE_PAST: Final = tuple(each.check_name() for each in (Quorum, NoLiveRemo
 
 def was_interrupted(end: Ended) -> bool:
     """Whether a timeout, an error or a signal has ended the run. A member that cannot be observed does not count."""
-    return bool(end.abort_reason) and not end.unobservable
+    return bool(end.abort_reason) and not end.no_longer_observed
 
 
 def can_fail_for_good(expect: Expect) -> bool:

@@ -9,7 +9,12 @@ from moot.testing import BlockingCluster
 from tests.support.processes import MOOT, TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.live, pytest.mark.usefixtures("own_state_folder")]
-OWN = {"PGDATA": "/mine", "MOOT_CLUSTER": "mine", "NOMAD_ADDR": "http://mine.invalid", "SERF_RPC_ADDR": "mine.invalid"}
+OWN = {
+    "PGDATA": "/mine",
+    "MOOT_CLUSTER": "mine",
+    "NOMAD_ADDR": "http://mine.invalid",
+    "SERF_RPC_ADDR": "mine.invalid",
+}
 
 
 @pytest.fixture(autouse=True)
