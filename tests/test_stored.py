@@ -153,6 +153,7 @@ def test_a_stopped_cluster_starts(release, kept):
         moot("cluster", "down", "--name", "kept")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["start", "down", "up 1 --detach", "logs"])
 def test_a_newer_format_is_refused_and_left_unchanged(kept, command):
     change(kept / "stopped.json", format=99, unknown=True)

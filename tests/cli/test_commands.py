@@ -216,6 +216,7 @@ def test_an_error_shows_no_web_page_and_only_a_hint_that_applies(
     assert "canary" not in errors
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("redirected", "code", "message"),
     [

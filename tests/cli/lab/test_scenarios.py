@@ -101,6 +101,7 @@ def test_validate_reports_mistakes_with_line_and_key() -> None:
     assert "missing.toml: No such file" in done.stderr
 
 
+@pytest.mark.slow
 def test_validate_warns_if_a_step_adds_a_recipe_with_the_name_of_another() -> None:
     for folder in ("db", "app"):
         Path(folder).mkdir()
@@ -124,6 +125,7 @@ def test_expected_results_exit_with_0() -> None:
     assert (answer["as_expected"], answer["runs"][0]["checks"][0]["outcome"]) == (True, "passed")
 
 
+@pytest.mark.slow
 def test_a_single_run_shows_its_timeline_and_only_verbose_and_json_show_all_of_it() -> None:
     steps = ", ".join(f'{{ after = "1s", do = "event e{number}" }}' for number in range(40))
     Path("long.toml").write_text(f'name = "long"\ncluster.size = 2\nstep = [{steps}]')
@@ -361,6 +363,7 @@ def test_each_run_has_a_name_of_its_own() -> None:
 # searches
 
 
+@pytest.mark.slow
 def test_a_failure_is_found_shrunk_and_reproduced() -> None:
     printed = lab_prints(1, "explore", "hasty.toml", "--from", "4", "--seeds", "3", "--jobs", "2")
     assert printed.startswith("moot, simulated: 3 runs (3 failed), 1 finding")
@@ -375,7 +378,6 @@ def test_a_failure_is_found_shrunk_and_reproduced() -> None:
     lab_prints(1, "shrink", "dead-seed", "--jobs", "1")
 
 
-@pytest.mark.slow
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "stem"),
@@ -392,6 +394,7 @@ def test_a_search_never_replaces_an_earlier_result(command: str, stem: str) -> N
     assert [file.read_text() for file in earlier] == ["edited", "edited"]
 
 
+@pytest.mark.slow
 def test_generated_cases_find_a_planted_bug_which_is_then_known(monkeypatch: pytest.MonkeyPatch) -> None:
     options = ["explore", "--faults", "partition", "--seeds", "2", "--jobs", "1"]
     assert lab_prints(0, *options) == "moot, simulated: 2 runs (2 passed), 0 findings\n"

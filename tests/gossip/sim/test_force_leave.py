@@ -44,6 +44,7 @@ def restarted(rng: Random) -> tuple[VirtualPool, str]:
     return pool, member
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_force_leave_removes_a_restarted_member_unless_it_still_runs(seed: int) -> None:
     rng = Random(seed)

@@ -68,6 +68,7 @@ def test_a_large_pool_needs_join_intents_only_once_a_member_was_forced_to_leave(
     assert cluster.converged()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("profile", ["lan", "local"])
 def test_new_members_of_a_large_pool_detect_a_crash_but_do_not_suspect_each_other_while_busy(profile: str) -> None:
     cluster = VirtualPool(REGOSSIP_MAX + 8, seed=1, swim=PROFILES[profile])

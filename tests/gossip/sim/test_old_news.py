@@ -49,6 +49,7 @@ def test_the_resumed_member_soon_lists_the_dead_one_as_failed(seed: int) -> None
     assert pool.all_see({"n3": "failed"})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("host_down", [False, True])
 @pytest.mark.parametrize("delay", [0.2, 2, 3, 5])
 def test_a_member_that_restarts_just_after_old_news_is_soon_listed(host_down: bool, delay: float) -> None:

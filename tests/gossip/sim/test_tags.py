@@ -306,6 +306,7 @@ QUICK_RESTART = History(["n0", "n1", "n2"], seed=0, snapshots=False, steps=[Step
 """The peers notice no failure, and the new process has the same incarnation as the old one. Only its tags differ."""
 
 
+@pytest.mark.slow
 @settings(max_examples=EXAMPLES)
 @given(histories())
 @example(QUICK_RESTART)

@@ -23,6 +23,7 @@ from tests.support.lies import CALM, Lie, calm_run, faulty_run, lasting_lies, wi
 from tests.support.runs import fault, pause
 from tests.support.same_run import polled
 
+pytestmark = pytest.mark.slow
 FIRST_SEED = int(os.environ.get("MOOT_FIRST_SEED", "1"))
 CASES = int(os.environ.get("MOOT_CASES", "8"))
 LIES_COMPARED = 2
@@ -64,7 +65,6 @@ def test_a_lasting_lie_is_caught(case: Case) -> None:
     assert [lie for lie, outcome in outcomes.items() if outcome is not RunOutcome.FAILED] == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + CASES))
 def test_a_lie_during_a_fault_is_caught(seed: int) -> None:
     scenario, history, lies = faulty_run(seed)

@@ -35,6 +35,7 @@ def state_of(cluster, names):
     return set(cluster._session.changes()) ^ {op.Kill((name,)) for name in later}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(24))
 def test_an_undo_restores_the_earlier_state(seed):
     rng, groups = Random(seed), GROUPS[seed % len(GROUPS)]

@@ -34,6 +34,7 @@ def test_a_scenario_passes_and_has_its_digest(name: str, seed: int) -> None:
     assert result.digest == recorded.get(f"{name} {seed}"), digests.__doc__
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", library.names())
 def test_neither_polling_nor_a_blip_turns_a_verdict_around(name: str) -> None:
     check_same_run(simulated(name, FIRST_SEED))

@@ -47,6 +47,7 @@ def test_a_list_that_cannot_be_used_is_refused() -> None:
         build_spec(join=False, start="list")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", ["dark-host", "rolling-restart", "snapshot-in-outage", "two-pools-merge", "zombie-after-prune"]
 )

@@ -78,6 +78,7 @@ def test_a_project_can_be_named_through_a_link(project: Path, tmp_path: Path) ->
     assert 'program = "../ring.toml"' in save_report(tmp_path / "link").read_text()
 
 
+@pytest.mark.slow
 def test_a_report_without_its_project_needs_only_the_recipe(project: Path, tmp_path: Path) -> None:
     saved = save_report(project)
     moved = saved.parent.rename(tmp_path / "download") / saved.name

@@ -36,6 +36,7 @@ def test_the_default_is_long_enough_for_a_member_that_is_cut_off(cluster: str) -
     assert {run(split, seed).outcome for seed in range(3)} == {RunOutcome.PASSED}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cluster", "within", "seconds"),
     [

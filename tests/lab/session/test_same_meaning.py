@@ -154,6 +154,7 @@ def commands(history: History) -> list[tuple[str, str]]:
     return [(format_operation(command.operation), command.error) for command in history.of(Command)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("experiment", EXPERIMENTS.values(), ids=EXPERIMENTS)
 @pytest.mark.filterwarnings("ignore:.* had no time to take effect")  # some faults are only there to be undone
 def test_a_scenario_and_a_test_agree(experiment: Experiment) -> None:

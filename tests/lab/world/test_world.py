@@ -83,6 +83,7 @@ def test_a_long_series_of_replaced_servers_keeps_its_majority() -> None:
     assert Epochs(world).last.electorate_of("s399").size == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "every"), [(0, 1), (1, 1), (2, 1), (0, 15), (1, 15)])
 def test_the_last_epoch_of_a_growing_world_is_that_of_the_whole_run(seed, every):
     blips = ", ".join(['{after = "100ms", do = "pause 2", for = "700ms", allow_failure = true}'] * 30)
