@@ -2,6 +2,7 @@
 
 import datetime
 import json
+import os
 import re
 import string
 from bisect import bisect
@@ -19,7 +20,7 @@ from moot.common.text import count, natural, printable
 from moot.lab.checks.verdicts import Evidence
 from moot.lab.history.history import History
 from moot.lab.history.records import EXITS, Command, Life, Seen, Value
-from moot.lab.processes.logs import LOG_MAX, read_newest
+from moot.lab.processes.logs import LOG_MAX, read_newest, read_oldest
 from moot.lab.world.processes import Span
 from moot.lab.world.values import ID
 
@@ -69,12 +70,29 @@ class _Stamp(NamedTuple):
     has_zone: bool
 
 
-def log_records(history: History, logs: Mapping[str, Path]) -> list[str]:
-    """The ends of the logs as JSON lines for the page, in time order."""
+class _CutLog(NamedTuple):
+    """The page lacks the start of a log. Its file in `folder` has so many more `lines`, but may have overflowed."""
+
+    agent: str
+    lines: int
+    folder: str
+    is_whole: bool
+
+
+def log_records(history: History, logs: Mapping[str, Path], report: Path) -> list[str]:
+    """The ends of the logs as JSON lines for a page in the folder `report`, and a note on each that is cut."""
     lines: list[LogLine] = []
+    notes = []
     for agent, path in logs.items():
-        lines += deque(_read(agent, path, history), LINES_MAX // len(logs))
-    return [json.dumps({"t": "log", **line._asdict()}) for line in sorted(lines, key=lambda line: line.at)]
+        numbered = deque(enumerate(_read(agent, path, history)), LINES_MAX // len(logs))
+        lines += (line for _, line in numbered)
+        omitted = numbered[0][0] if numbered else 0
+        is_whole = not read_oldest(path, after=0, limit=0).skipped
+        if omitted or not is_whole:
+            cut = _CutLog(agent, omitted, os.path.relpath(path.parent, report), is_whole)
+            notes.append({"t": "cut-log", **cut._asdict()})
+    lines.sort(key=lambda line: line.at)
+    return [*(json.dumps({"t": "log", **line._asdict()}) for line in lines), *map(json.dumps, notes)]
 
 
 def mentions(history: History, logs: Mapping[str, Path], evidence: Evidence | None) -> list[LogLine]:

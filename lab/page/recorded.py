@@ -61,7 +61,7 @@ def _read(file: Path) -> tuple[dict[str, object], list[str]]:
     with open_text(file) as lines:
         first, *records = filter(None, map(str.strip, lines))
     header = json.loads(first) | {"verdicts": verdicts_in(file.with_suffix(".html"), first)}
-    return header, [*records, *notes_on(history), *log_records(history, logs_beside(file, history))]
+    return header, [*records, *notes_on(history), *log_records(history, logs_beside(file, history), file.parent)]
 
 
 def _ends_within_record(file: Path) -> bool:

@@ -48,8 +48,13 @@ export function roleOf({ roles, lives }, member) {
 
 // "moot-4 (client)", or only the name
 export function nameWithRole(model, member) {
+  return model.label(member) + roleSuffix(model, member);
+}
+
+// " (client)", or nothing
+export function roleSuffix(model, member) {
   const role = roleOf(model, member);
-  return role ? `${model.label(member)} (${role})` : model.label(member);
+  return role && ` (${role})`;
 }
 
 // A change of views, such as "dash-1 and dash-2 now list dash-3 as failed".

@@ -22,8 +22,8 @@ def lines(form: str, hours: float, *times: int) -> list[str]:
 
 def times_of(run: History, folder: Path, log: list[str], agent: str = "a") -> list[float]:
     (folder / "log").write_text("\n".join(log))
-    records = log_records(replace(run, began=BEGAN.timestamp()), {agent: folder / "log"})
-    return [json.loads(record)["at"] for record in records]
+    records = log_records(replace(run, began=BEGAN.timestamp()), {agent: folder / "log"}, folder)
+    return [record["at"] for record in map(json.loads, records) if record["t"] == "log"]
 
 
 @pytest.mark.parametrize("hours", [0, 1, -8, 5.75, 14])

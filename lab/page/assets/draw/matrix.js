@@ -1,6 +1,6 @@
 // The views as a matrix: each row shows how one observer lists the members in the columns.
-import { SYMBOLS, clear, colours, drawTag, drawText, fitText, labelStep, strokePath } from "moot/draw/paint.js";
-import { nameWithRole } from "moot/format.js";
+import { SYMBOLS, clear, colours, drawTag, drawText, fitName, labelStep, strokePath } from "moot/draw/paint.js";
+import { roleSuffix } from "moot/format.js";
 import { PAUSED } from "moot/model/state.js";
 
 const NAMED_MIN = 11; // pixels; lower rows have numbers instead of names
@@ -42,7 +42,7 @@ export class MatrixView {
     const isNamed = Math.min(height - top, 0.65 * width) / rows.length >= NAMED_MIN;
     c.font = font(12, 650);
     const name = (agent) =>
-      isNamed ? fitText(c, nameWithRole(model, agent), width * 0.36) : numberOf(model, agent);
+      isNamed ? fitName(c, model.label(agent), width * 0.36, roleSuffix(model, agent)) : numberOf(model, agent);
     const names = rows.map(name);
     const nameWidth = Math.max(...names.map((name) => c.measureText(name).width), 0) + 14;
     const size = Math.min(64, (width - nameWidth - right) / columns.length, (height - top - 4) / rows.length);

@@ -156,6 +156,16 @@ export function labelStep(size, space) {
   return [1, 2, 5, 10, 20, 50, 100].find((step) => step * size >= space) ?? 200;
 }
 
+// Shorten a name in its middle, because the names of a cluster's members differ at their ends. `suffix` stays whole.
+export function fitName(c, name, width, suffix = "") {
+  let label = name + suffix;
+  for (let kept = Math.min(name.length - 1, Math.ceil(width / 4)); kept > 3; kept -= 1) {
+    if (c.measureText(label).width <= width) break;
+    label = `${name.slice(0, kept >> 1)}…${name.slice((kept >> 1) - kept)}${suffix}`;
+  }
+  return label;
+}
+
 // Truncate text to a width, with an ellipsis.
 export function fitText(c, text, width) {
   if (text.length < 4 || c.measureText(text).width <= width) return text;

@@ -10,7 +10,7 @@ import {
   drawTag,
   drawText,
   fillPath,
-  fitText,
+  fitName,
   polyline,
   strokePath,
 } from "moot/draw/paint.js";
@@ -117,7 +117,7 @@ export class PoolView {
       }
       if (!this.namesFit) continue;
       c.font = font(12, isSelected ? 650 : 500);
-      drawText(c, fitText(c, model.label(agent), 130), x, y + radius + 7, text, { baseline: "top", halo: true });
+      drawText(c, fitName(c, model.label(agent), 130), x, y + radius + 7, text, { baseline: "top", halo: true });
       c.font = font(11);
       drawText(c, roleOf(model, agent), x, y + radius + 8 + ROLE_HEIGHT, faint, { baseline: "top", halo: true });
     }

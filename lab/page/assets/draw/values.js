@@ -1,5 +1,5 @@
 // The timeline's lanes for the values that agents report. If they differ, each agent has a row of its own.
-import { colours, drawText, fitText } from "moot/draw/paint.js";
+import { colours, drawText, fitName, fitText } from "moot/draw/paint.js";
 import { count, printable } from "moot/format.js";
 import { lastBefore } from "moot/model/state.js";
 import { ID } from "moot/model/values.js";
@@ -40,7 +40,7 @@ export function drawValues(c, timeline, model, lanes, end, top) {
   for (const { name, rows } of lanes) {
     for (const { label, isTitle, agents } of rows) {
       c.font = font(11, isTitle ? 650 : 400);
-      const fitted = fitText(c, label, timeline.left - 14);
+      const fitted = (isTitle ? fitText : fitName)(c, label, timeline.left - 14);
       drawText(c, fitted, timeline.left - 10, top + ROW / 2, isTitle ? text : faint, { align: "right" });
       drawRow(c, timeline, model.values, name, agents, end, top);
       top += ROW;

@@ -1,5 +1,5 @@
 // The violation on the timeline: a flag at its time, and a lane with the view that was wrong.
-import { colours, drawTag, drawText, fitText } from "moot/draw/paint.js";
+import { colours, drawTag, drawText, fitName } from "moot/draw/paint.js";
 import { clock } from "moot/format.js";
 import { NONE, lastBefore, statusText } from "moot/model/state.js";
 
@@ -17,7 +17,7 @@ export function drawViolation(c, timeline, model, violation, end, top) {
   if (!cell) return top + FLAG + 2;
   const y = top + FLAG;
   c.font = font(12, 650);
-  const label = fitText(c, `${model.label(cell.observer)}'s view`, timeline.left - 14);
+  const label = fitName(c, model.label(cell.observer), timeline.left - 14, "'s view");
   drawText(c, label, timeline.left - 10, y + LANE / 2, bad, { align: "right" });
   c.globalAlpha = MUTED;
   drawStatuses(c, timeline, violation.changes, end, y);

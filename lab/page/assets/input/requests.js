@@ -78,8 +78,11 @@ export async function fetchDetails(page) {
   const name = model.names[member];
   page.details[member] = await ask(page, "member", { query: { name } });
   if (log) {
-    const { position = log.position, text = "" } = await ask(page, "log", { query: { name, after: log.position } });
-    if (log === page.log) page.log = { position, text: (log.text + text).slice(-LOG_MAX) };
+    const tail = await ask(page, "log", { query: { name, after: log.position } });
+    if (log === page.log && !tail.error) {
+      const text = log.text + tail.text;
+      page.log = { ...tail, text: text.slice(-LOG_MAX), isCut: log.isCut || tail.is_cut || text.length > LOG_MAX };
+    }
   }
   page.change();
 }

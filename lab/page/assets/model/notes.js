@@ -1,7 +1,7 @@
 // Notes: what lab/page/commentary.py says about the records, such as agreement, leaders, losses and causes.
 import { lastBefore } from "moot/model/state.js";
 
-const KINDS = ["agreement", "leader", "named", "effects", "losses", "voters", "unfinished"];
+const KINDS = ["agreement", "leader", "named", "effects", "losses", "voters", "unfinished", "cut-log"];
 
 export function isNote(line) {
   return KINDS.includes(line.t);
@@ -23,6 +23,7 @@ export class Notes {
     this.losses = []; // the times without a majority or a leader; see `Period` in lab/page/losses.py
     this.voterChanges = []; // see `NewVoters` in commentary.py
     this.unfinished = ""; // why the run or its history ends too early
+    this.cutLogs = []; // see `_CutLog` in logs.py
   }
 
   add(note) {
@@ -34,12 +35,17 @@ export class Notes {
     else if (note.t === "losses") this.losses = note.periods.map((it) => ({ ...it, ended: it.ended ?? Infinity }));
     else if (note.t === "voters") this.voterChanges.push(note);
     else if (note.t === "unfinished") this.unfinished = note.text;
+    else if (note.t === "cut-log") this.cutLogs.push({ ...note, agent });
     else for (const change of note.changes) this.effects.set(JSON.stringify(change), note);
   }
 
   // Whether the pools agree at `time`; see `Agreement` in commentary.py.
   agreementAt(time) {
     return this.agreements[lastBefore(this.agreements, time)] ?? { pools: 0, stale: [] };
+  }
+
+  lacksMajorityAt(time) {
+    return this.losses.some(({ what, began, ended }) => what === "majority" && began <= time && time < ended);
   }
 
   leaderAt(time) {

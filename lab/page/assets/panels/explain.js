@@ -74,7 +74,7 @@ function explainEnded({ model, state, member, name, now, counts, life }) {
   const when = ago(now - life.at);
   const sentences = [`Its process was killed ${when}.`];
   if (life.what === "left") sentences[0] = `It left the pool, and its process ended ${when}.`;
-  else if (life.what === "ended") sentences[0] = `Its process exited on its own ${when}.`;
+  else if (life.what === "ended") sentences[0] = `Its process exited ${when}.`;
 
   const isFailure = (item) => item.subject === member && item.code === FAILED && item.at >= life.at;
   const failure = model.news.last(now, isFailure);

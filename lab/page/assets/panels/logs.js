@@ -1,7 +1,7 @@
 // The logs of a recorded run, around the displayed time: those of the selected members, or else of all.
 import { clock, count, printable, someNames } from "moot/format.js";
 import { html, nothing } from "moot/lit.js";
-import { lastBefore } from "moot/model/state.js";
+import { lastBefore, sum } from "moot/model/state.js";
 
 const EARLIER_MAX = 200;
 const LATER_MAX = 3; // more would push the lines of the displayed time out of sight
@@ -17,6 +17,8 @@ export function logPanel(page) {
   // the style sheet turns the lines back
   const lines = matches.slice(Math.max(0, next - EARLIER_MAX), next + LATER_MAX).reverse();
   const omitted = html`<li class="empty">Go back in time for ${count(next - EARLIER_MAX, "earlier line")}.</li>`;
+  const cuts = model.notes.cutLogs.filter(({ agent }) => !names.size || selected.includes(agent));
+  const empty = html`<li class="empty">No lines match${cuts.length ? " in the part that this page has" : ""}.</li>`;
   const setFilter = ({ target }) => {
     page.logFilter = target.value;
     page.change();
@@ -31,10 +33,23 @@ export function logPanel(page) {
         @input=${setFilter}
       />
     </div>
+    ${cuts.length ? html`<p class="hint">${describeCuts(model, cuts)}</p>` : nothing}
     <ol tabindex="0" aria-label="Log lines">
-      ${lines.length ? lines.map((line) => logLine(page, line)) : html`<li class="empty">No lines match.</li>`}
+      ${lines.length ? lines.map((line) => logLine(page, line)) : empty}
       ${next > EARLIER_MAX ? omitted : nothing}
     </ol>`;
+}
+
+function describeCuts(model, cuts) {
+  const namesOf = (some) => someNames(model, some.map(({ agent }) => agent));
+  const omitted = sum(cuts.map(({ lines }) => lines));
+  const overflowed = cuts.filter(({ is_whole: isWhole }) => !isWhole);
+  const amount = omitted ? `: this page omits ${count(omitted, "line")}` : "";
+  const folder = `${printable(cuts[0].folder)}, relative to the report`;
+  const where = overflowed.length
+    ? `The files are in ${folder}. For ${namesOf(overflowed)}, they have overflowed 8 MiB, and also lack the start.`
+    : `The whole logs are in ${folder}.`;
+  return `The start of the log is cut for ${namesOf(cuts)}${amount}. ${where}`;
 }
 
 function logLine(page, { at, agent, text, has_stamp: hasStamp }) {

@@ -31,7 +31,12 @@ export function memberPanel(page) {
       ${faults.map(({ display }) => html`<p>Active fault: <code>${shortText(model, display)}</code>.</p>`)}
     </div>
     ${buttons.length ? html`<div class="offers">${buttons}</div>` : nothing} ${facts(page, member)}
+    ${page.log?.isCut ? cutLog(page.log) : nothing}
     ${page.log ? html`<pre id="log" tabindex="0" aria-label="Log">${logText(page.log)}</pre>` : nothing}`;
+}
+
+function cutLog({ file }) {
+  return html`<p class="hint">The start of the log is cut here. Its file is <code>${printable(file)}</code>.</p>`;
 }
 
 function logText({ text }) {

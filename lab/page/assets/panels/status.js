@@ -29,7 +29,11 @@ const CHANGES = { paused: "was paused", killed: "was killed", left: "left" };
 // that ACLs may have filtered.
 export function explainPool(model, state, now, partial = []) {
   const explanation = explainViews(model, state, now);
-  if (explanation.mark !== "good" || !partial.length) return explanation;
+  if (explanation.mark !== "good") return explanation;
+  if (model.notes.lacksMajorityAt(now)) {
+    return { ...explanation, mark: "bad", summary: `${explanation.summary}, but the majority is lost` };
+  }
+  if (!partial.length) return explanation;
   return { ...explanation, mark: "open", details: `${explanation.details}, of those that the token may read` };
 }
 
