@@ -10,7 +10,7 @@ This module exports everything that a program needs to be a member of a pool. St
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-__version__ = "0.15.1"
+__version__ = "0.16.0"
 __all__ = [  # noqa: RUF022  # in the order of the reference
     "member",
     "Membership",

@@ -53,7 +53,7 @@ def test_a_dev_agent_has_the_tags_versions_and_settings_of_a_nomad_server() -> N
         tags = member["Tags"]
         assert uuid.UUID(tags.pop("id"))
         assert tags == {
-            "role": "nomad", "region": "eu", "dc": "north", "vsn": "1", "mvn": "1", "build": "0.15.1",
+            "role": "nomad", "region": "eu", "dc": "north", "vsn": "1", "mvn": "1", "build": "0.16.0",
             "rpc_addr": "127.0.0.1", "port": agent.started["rpc"].rpartition(":")[2], "raft_vsn": "3",
             "bootstrap": "1", "expect": "1", "rack": "7",
         }  # fmt: skip

@@ -49,7 +49,7 @@ def test_every_command_explains_itself() -> None:
     for name in main.COMMANDS:
         assert f"Usage: moot {name}" in moot(name, "--help").stdout
         assert isinstance(main.load_command(name), click.Group) == (name in main.GROUPS)
-    assert moot("--version").stdout == moot("version").stdout == "moot 0.15.1\n"
+    assert moot("--version").stdout == moot("version").stdout == "moot 0.16.0\n"
     assert moot("help").stdout == moot("--help").stdout
     assert "-d, --detach" in moot("help", "cluster", "up").stdout
 
