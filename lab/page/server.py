@@ -131,6 +131,7 @@ def records_handlers(
         """Serve all records so far. The first line gives the position from which to stream newer ones."""
         so_far = records.history(members())
         fields = so_far.header() | header() | {"live": True, "now": records.now(), "position": records.position}
+        fields["samples_from"] = records.samples_from
         lines = await trio.to_thread.run_sync(
             lambda: [*map(encode_record, so_far.records), *notes_on(so_far, is_remote=is_remote)]
         )

@@ -73,6 +73,8 @@ class RecentRecords:
         self.records: list[Record] = []
         self.position = 0
         """The number of records so far, including those that were dropped."""
+        self.samples_from = 0.0
+        """The time before which samples have been dropped."""
         self._added = trio.Event()
 
     def now(self) -> float:
@@ -94,6 +96,7 @@ class RecentRecords:
         self.position += 1
         if len(self.records) > RECENT_MAX:
             middle = RECENT_MAX // 2
+            self.samples_from = self.records[middle].at
             self.records[:middle] = _compact(self.records[:middle])
         self._added.set()
         self._added = trio.Event()

@@ -9,8 +9,10 @@ from msgspec.structs import replace
 from moot.lab.history.records import Command, Sample, Value
 from moot.lab.language.operations import Kill
 from moot.lab.page import logs
+from moot.lab.page.server import records_handlers
+from moot.lab.supervisor import records
 from tests.lab.checks.builtin.test_quorum import played
-from tests.lab.page.pages import button, click, recorded, shows, text, until
+from tests.lab.page.pages import button, click, recorded, served, shows, text, until
 from tests.lab.page.test_status import status_at
 from tests.support.agents import run_cluster
 from tests.support.runs import crash, history, pool
@@ -56,6 +58,16 @@ async def test_the_metrics_say_from_when_they_are_complete(browser, tmp_path):
         await click(browser, button("Metrics"))
         await until(browser, "page.showsMetrics && !page.isChanged")
         assert "cut" not in await text(browser, "#player")
+
+
+async def test_a_live_page_knows_of_the_metrics_that_its_server_has_dropped(browser, monkeypatch):
+    monkeypatch.setattr(records, "RECENT_MAX", 100)
+    recent = records.RecentRecords()
+    for record in [*pool("a"), *(Sample(at, "a", health=0) for at in range(2, 120))]:
+        recent.add(record)
+    async with served(browser, records_handlers(recent, dict)):
+        await click(browser, button("Metrics"))
+        await shows(browser, "#player", "before 0:50.0 are cut. moot cluster save run.jsonl writes them all.")
 
 
 @pytest.mark.parametrize("role", ["", "client"])
