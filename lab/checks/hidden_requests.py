@@ -22,3 +22,9 @@ def why_requests_were_hidden(context: CheckContext) -> Hidden | None:
             is_in_namespaces = Observable.TRAFFIC in process.start.capabilities.observables
             return Hidden.BY_HTTPS if is_in_namespaces else Hidden.BY_LOOPBACK
     return None
+
+
+def has_other_program_on_loopback(context: CheckContext) -> bool:
+    """Unlike `why_requests_were_hidden`, this includes programs without HTTP, such as Serf."""
+    others = (each for each in context.world.capabilities.values() if not each.is_observed_in_process)
+    return any(Observable.TRAFFIC not in each.observables for each in others)

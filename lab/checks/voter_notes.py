@@ -6,25 +6,17 @@ from moot.common.text import count, joined
 from moot.lab.checks.builtin.quorum import Quorum, lost_majorities
 from moot.lab.checks.context import CheckContext
 from moot.lab.language.selectors import LEADER
-from moot.lab.world.processes import Process
 from moot.lab.world.raft.losses import Losses
 from moot.lab.world.values import PEERS
 
 
 def harm_to_voters(context: CheckContext, named_checks: Collection[str]) -> Iterator[str]:
     """Yield a clause about a lost majority, unless `quorum` is named, and one about the voters that end up down."""
-    programs = {each.program for each in context.world.processes if _has_voters(context, each)}
-    if not programs:
+    if {LEADER, PEERS}.isdisjoint(context.value_names):  # most large pools thus never pay for counting votes
         return
     losses = Losses.of(context.history)
-    lost = lost_majorities(context, (each for each in losses.majorities if each.count.oldest.program in programs))
+    lost = lost_majorities(context, (each for each in losses.majorities if losses.has_voters(each.count.oldest)))
     if lost and Quorum.check_name() not in named_checks:
         yield f"`quorum` was not checked, and {lost[0].text}"
-    if down := [each.agent for each in losses.voters_down if each.program in programs]:
+    if down := [each.agent for each in losses.voters_down]:
         yield f"the run ended with {count(len(down), 'voter')} down: {joined(down)}"
-
-
-def _has_voters(context: CheckContext, process: Process) -> bool:
-    """Whether its program reports Raft's voters, or it is a moot agent in a Nomad pool. Serf has no majority."""
-    name = LEADER if process.start.capabilities.is_observed_in_process else PEERS
-    return name in context.world.value_names.get(process.program, ())

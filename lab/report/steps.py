@@ -37,8 +37,10 @@ def instruction_for(command: Command, world: World, groups: Mapping[str, Group])
         if isinstance(operation, op.Kill):
             return f"Stop {members} with a signal"
         return f"Make {members} leave gracefully and exit, with a signal or a request"
-    # The history does not have the name that a direct request has used, and that may have been the mistake.
-    return instruction(operation, world, {} if command.is_direct and command.error else groups)
+    # The history does not say how a direct request has named a member, and that may have been the mistake.
+    is_join_of_member = isinstance(operation, op.Join) and operation.targets[0] in world.by_agent
+    names_member = is_join_of_member or isinstance(operation, op.ForceLeave | op.Prune)
+    return instruction(operation, world, {} if command.is_direct and command.error and names_member else groups)
 
 
 def instruction(operation: op.Operation, world: World, groups: Mapping[str, Group]) -> str:

@@ -42,6 +42,7 @@ def notes(run, *expects):
         (IN_NAMESPACES, ("a",), True, RunOutcome.INCONCLUSIVE, "over HTTPS"),
         (IN_NAMESPACES, ("a",), False, RunOutcome.INCONCLUSIVE, "over HTTPS"),
         (POLLED, ("a",), True, RunOutcome.PASSED, "on the loopback network"),
+        (POLLED, (), True, RunOutcome.PASSED, "on the loopback network"),  # like Serf, which has no HTTP
         (POLLED, ("a",), False, RunOutcome.INCONCLUSIVE, "on the loopback network"),
     ],
 )

@@ -12,10 +12,12 @@ from moot.lab.page import logs
 from moot.lab.page.server import records_handlers
 from moot.lab.supervisor import records
 from tests.lab.checks.builtin.test_quorum import played
+from tests.lab.checks.test_script_notes import dead
 from tests.lab.page.pages import button, click, recorded, served, shows, text, until
 from tests.lab.page.test_status import status_at
+from tests.lab.world.test_raft import led
 from tests.support.agents import run_cluster
-from tests.support.runs import crash, history, pool
+from tests.support.runs import POLLED, crash, history, pool, with_capabilities
 
 pytestmark = pytest.mark.slow
 
@@ -28,6 +30,12 @@ async def test_the_header_has_no_tick_without_a_majority(browser, tmp_path):
         assert await status_at(browser, ended - 1) == "✗ One member is responding,"
         assert await text(browser, ".verdict b") == "One member is responding, but the majority is lost"
         assert await status_at(browser, ended + 10) == "✓ All 3 members agree"
+
+
+async def test_a_program_without_voters_keeps_its_tick(browser, tmp_path):
+    run = with_capabilities(history(led(1, "abc", "a"), dead("bc", "a")), POLLED)
+    async with recorded(browser, tmp_path, run=run):
+        assert await status_at(browser, 50) == "✓ One member is responding"
 
 
 async def test_the_logs_say_what_was_cut_and_where_it_is(browser, tmp_path, monkeypatch):

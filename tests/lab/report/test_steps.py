@@ -40,6 +40,13 @@ def test_a_step_is_a_sentence_with_the_program_s_own_command(program: str, opera
         ("leave c", 19, {"is_direct": True}, "Ask c to leave gracefully and exit: `serf leave`"),
         ("force-leave c by a", 30, {"is_direct": True}, "Ask a to force c to leave: `serf force-leave c`"),
         ("force-leave c by a", 30, {"is_direct": True, "error": "no such name"}, "Ask a to force c to leave"),
+        ("join a c", 30, {"is_direct": True, "error": "no such host"}, "Ask a to join c"),
+        (
+            "join a 127.0.0.9:1",
+            30,
+            {"is_direct": True, "error": "no"},
+            "Ask a to join 127.0.0.9:1: `serf join 127.0.0.9:1`",
+        ),
     ],
 )
 def test_a_step_names_only_what_is_known_to_have_been_sent(operation, at, more, words):

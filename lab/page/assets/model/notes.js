@@ -45,7 +45,7 @@ export class Notes {
   }
 
   lacksMajorityAt(time) {
-    return this.losses.some(({ what, began, ended }) => what === "majority" && began <= time && time < ended);
+    return this.losses.some((it) => it.what === "majority" && it.has_voters && it.began <= time && time < it.ended);
   }
 
   leaderAt(time) {
