@@ -32,6 +32,7 @@ def result_of(kind, name, content):
     return done.returncode, (done.stdout + done.stderr).replace(name, "FILE")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_file_from_windows_gives_the_same_result(kind):
     name, text, _ = KINDS[kind]

@@ -88,6 +88,7 @@ def test_the_longest_expression_of_a_query_takes_little_time(hostile: str) -> No
     assert time.process_time() - before < 1.0  # about 0.04 s; a backtracking engine takes years
 
 
+@pytest.mark.slow
 @given(st.text(max_size=30), st.binary(max_size=30))
 def test_any_expression_is_compiled_or_refused_and_any_text_can_be_searched(expression: str, text: bytes) -> None:
     assert found(expression, text.decode("utf-8", "surrogateescape")) in (True, False, None)

@@ -440,6 +440,7 @@ def test_a_command_names_and_runs_the_given_binary(command: str, monkeypatch: py
     assert started == {str(binary)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["run --sim --repeat=3 --report=report", "explore --seeds=3"])
 def test_a_broken_request_is_not_a_fix(command: str, monkeypatch: pytest.MonkeyPatch) -> None:
     def broken(*_: object, **__: object) -> NoReturn:

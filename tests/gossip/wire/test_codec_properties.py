@@ -19,6 +19,7 @@ from tests.gossip.wire import strategies as wire
 from tests.support.serf import decode_any_serf
 
 
+@pytest.mark.slow
 @given(wire.packet_messages)
 def test_a_message_survives_a_round_trip(message: PacketMessage) -> None:
     assert decode(encode(message)) == message

@@ -14,6 +14,8 @@ from moot.lab.runs.simulated import run
 from moot.lab.world.world import World
 from moot.testing import SimulatedCluster
 
+pytestmark = pytest.mark.slow
+
 
 def play(steps: str) -> Result:
     return run(scenario_file.load(f'name = "first"\ncluster.size = 3\nstep = [{steps}]'), 1)

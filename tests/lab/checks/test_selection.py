@@ -34,6 +34,7 @@ from tests.support.runs import (
 )
 from tests.support.simulated import do, scenario_of
 
+pytestmark = pytest.mark.slow
 FALSE_FAILURE = [saw(44, "a", "c", "failed"), saw(46, "a", "c", "alive")]
 SLOW_DETECTION = [crash(10, "c"), saw(60, "a", "c", "failed"), saw(60, "b", "c", "failed")]
 SPLIT_BRAIN = [Value(1, "a", "role", "leader"), Value(1, "b", "role", "leader"), Value(1, "c", "role", "")]

@@ -28,6 +28,8 @@ from tests.support.runs import (
 )
 from tests.support.simulated import do, scenario_of
 
+pytestmark = pytest.mark.slow
+
 
 def outcomes(*steps: Step) -> list[Outcome]:
     """Without and with the excuse."""

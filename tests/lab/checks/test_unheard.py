@@ -26,6 +26,7 @@ from tests.support.runs import (
 )
 from tests.support.simulated import do, scenario_of
 
+pytestmark = pytest.mark.slow
 FIVE = "abcde"
 
 

@@ -14,6 +14,8 @@ from moot.lab.runs.simulated import run
 from tests.support.runs import crash, history, outcome, pause, saw
 from tests.support.simulated import do, scenario_of
 
+pytestmark = pytest.mark.slow
+
 
 def judged(recorded: History, *expects: Expect) -> Result:
     return judge(scenario_of(expects=expects), recorded, lambda _: ())

@@ -27,6 +27,7 @@ from moot.lab.search.shrink import Size
 from moot.lab.session.session import LongWait
 from tests.support.runs import history, life, saw
 
+pytestmark = pytest.mark.slow
 SYMPTOM = Symptom("moot-1", "moot-2", Truth.RUNNING, Claim.LEAVING)
 
 

@@ -25,6 +25,8 @@ from moot.lab.session.simulated import SimulatedSession
 from tests.support.engine_bugs import no_probes
 from tests.support.simulated import do, scenario_of, wait
 
+pytestmark = pytest.mark.slow
+
 
 class Disturbed(SimulatedSession):
     """A session that calls `disturb` once, at the time `at`."""
